@@ -1,13 +1,14 @@
 //! Identities of 40 hexadecimal digits: run ids, replication ids, node ids.
 
 use crate::random::Random;
+use std::cmp::Ordering;
 use std::fmt;
 
 /// The length of an identity in hexadecimal digits.
 pub const ID_LEN: usize = 40;
 
 /// An identity as the wire writes it: 40 lower-case hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RunId([u8; ID_LEN]);
 
 /// The identity of a node for life. Written like a run id.
@@ -41,6 +42,20 @@ impl RunId {
     }
 }
 
+/// As their texts. Nodes are looked up by their ids with every message of a cluster, and the first digits decide.
+impl Ord for RunId {
+    fn cmp(&self, other: &RunId) -> Ordering {
+        let (ours, theirs) = (self.0.as_chunks().0.iter(), other.0.as_chunks().0.iter());
+        ours.copied().map(u64::from_be_bytes).cmp(theirs.copied().map(u64::from_be_bytes))
+    }
+}
+
+impl PartialOrd for RunId {
+    fn partial_cmp(&self, other: &RunId) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 impl fmt::Display for RunId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
@@ -50,5 +65,21 @@ impl fmt::Display for RunId {
 impl fmt::Debug for RunId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identities_are_ordered_as_their_texts_whichever_digit_differs() {
+        for at in 0..ID_LEN {
+            let (mut less, mut more) = ([b'5'; ID_LEN], [b'5'; ID_LEN]);
+            less[at..].fill(b'f');
+            more[at..].fill(b'0');
+            (less[at], more[at]) = (b'9', b'a');
+            assert!(RunId(less) < RunId(more), "digit {at}");
+        }
     }
 }

@@ -3,35 +3,40 @@
 //! Slot `s` is bit `s % 8`, lowest first, of byte `s / 8`.
 
 use std::fmt;
+use std::sync::Arc;
 
 /// The hash slots of a cluster.
 pub const SLOTS: u16 = 16384;
 /// The bytes of a set.
 pub const SET_BYTES: usize = SLOTS as usize / 8;
 
-/// A set of slots.
-#[derive(Clone, PartialEq, Eq)]
+/// A set of slots. Its copies share their bytes until one changes: each message carries one.
+#[derive(Clone, Default)]
 pub struct SlotSet {
     /// How many there are: asked far more often than changed.
     len: usize,
-    bytes: Box<[u8; SET_BYTES]>,
+    /// Most sets are empty, and need none.
+    bytes: Option<Arc<[u8; SET_BYTES]>>,
 }
 
-impl Default for SlotSet {
-    fn default() -> SlotSet {
-        SlotSet { len: 0, bytes: Box::new([0; SET_BYTES]) }
+impl PartialEq for SlotSet {
+    fn eq(&self, other: &SlotSet) -> bool {
+        self.len == other.len && (self.is_empty() || self.bytes == other.bytes)
     }
 }
+
+impl Eq for SlotSet {}
 
 impl SlotSet {
     /// The set that these bytes write.
     pub fn from_bytes(bytes: &[u8; SET_BYTES]) -> SlotSet {
-        SlotSet { len: count(bytes), bytes: Box::new(*bytes) }
+        let len = count(bytes);
+        SlotSet { len, bytes: (len > 0).then(|| Arc::new(*bytes)) }
     }
 
     /// The set as bytes.
     pub fn as_bytes(&self) -> &[u8; SET_BYTES] {
-        &self.bytes
+        self.bytes.as_deref().unwrap_or(&[0; SET_BYTES])
     }
 
     /// All slots.
@@ -41,22 +46,30 @@ impl SlotSet {
 
     /// Whether `slot` is in it.
     pub fn contains(&self, slot: u16) -> bool {
-        self.bytes.get(usize::from(slot / 8)).is_some_and(|byte| byte & (1 << (slot % 8)) != 0)
+        let byte = self.as_bytes().get(usize::from(slot / 8));
+        byte.is_some_and(|byte| byte & (1 << (slot % 8)) != 0)
     }
 
     /// Puts `slot` into it.
     pub fn insert(&mut self, slot: u16) {
-        if let Some(byte) = self.bytes.get_mut(usize::from(slot / 8)) {
-            self.len += usize::from(*byte & 1 << (slot % 8) == 0);
-            *byte |= 1 << (slot % 8);
+        if slot < SLOTS && !self.contains(slot) {
+            self.len += 1;
+            self.flip(slot);
         }
     }
 
     /// Takes `slot` out of it.
     pub fn remove(&mut self, slot: u16) {
-        if let Some(byte) = self.bytes.get_mut(usize::from(slot / 8)) {
-            self.len -= usize::from(*byte & 1 << (slot % 8) != 0);
-            *byte &= !(1 << (slot % 8));
+        if self.contains(slot) {
+            self.len -= 1;
+            self.flip(slot);
+        }
+    }
+
+    fn flip(&mut self, slot: u16) {
+        let bytes = Arc::make_mut(self.bytes.get_or_insert_with(|| Arc::new([0; SET_BYTES])));
+        if let Some(byte) = bytes.get_mut(usize::from(slot / 8)) {
+            *byte ^= 1 << (slot % 8);
         }
     }
 
@@ -73,18 +86,29 @@ impl SlotSet {
     /// Whether any slot is in both.
     pub fn meets(&self, other: &SlotSet) -> bool {
         // Mostly one of them is empty.
-        self.len.min(other.len) > 0
-            && self.bytes.iter().zip(other.bytes.iter()).any(|(one, other)| one & other != 0)
+        self.len.min(other.len) > 0 && {
+            // Without an early end the compiler takes many bytes at once.
+            let pairs = self.as_bytes().iter().zip(other.as_bytes());
+            pairs.fold(0, |both, (one, other)| both | one & other) != 0
+        }
     }
 
     /// What is in both.
     pub fn and(&self, other: &SlotSet) -> SlotSet {
-        self.combine(other, |one, other| one & other)
+        if self.meets(other) {
+            self.combine(other, |one, other| one & other)
+        } else {
+            SlotSet::default()
+        }
     }
 
     /// What is in either.
     pub fn or(&self, other: &SlotSet) -> SlotSet {
-        if other.is_empty() { self.clone() } else { self.combine(other, |one, other| one | other) }
+        match (self.is_empty(), other.is_empty()) {
+            (_, true) => self.clone(),
+            (true, false) => other.clone(),
+            (false, false) => self.combine(other, |one, other| one | other),
+        }
     }
 
     /// What is in this one alone.
@@ -97,14 +121,14 @@ impl SlotSet {
     }
 
     fn combine(&self, other: &SlotSet, with: impl Fn(u8, u8) -> u8) -> SlotSet {
-        let mut bytes = *self.bytes;
-        bytes.iter_mut().zip(other.bytes.iter()).for_each(|(one, &other)| *one = with(*one, other));
+        let mut bytes = *self.as_bytes();
+        bytes.iter_mut().zip(other.as_bytes()).for_each(|(one, &other)| *one = with(*one, other));
         SlotSet::from_bytes(&bytes)
     }
 
     /// The slots, ascending.
     pub fn iter(&self) -> impl Iterator<Item = u16> {
-        let bytes = (0..).zip(self.bytes.iter().copied()).filter(|(_, byte)| *byte != 0);
+        let bytes = (0..).zip(self.as_bytes().iter().copied()).filter(|(_, byte)| *byte != 0);
         bytes.flat_map(|(at, byte): (u16, u8)| {
             (0..8).filter(move |bit| byte & 1 << bit != 0).map(move |bit| at * 8 + bit)
         })
@@ -112,7 +136,7 @@ impl SlotSet {
 
     /// The slots as ranges, first and last included, ascending.
     pub fn ranges(&self) -> Vec<(u16, u16)> {
-        let (eights, _) = self.bytes.as_chunks();
+        let (eights, _) = self.as_bytes().as_chunks();
         let (mut edges, mut before): (Vec<u16>, u64) = (Vec::new(), 0);
         for (at, &eight) in (0..SLOTS).step_by(64).zip(eights) {
             let word = u64::from_le_bytes(eight);
@@ -192,6 +216,16 @@ mod tests {
         {
             assert_eq!(joined.to_string(), expected);
         }
+    }
+
+    #[test]
+    fn a_copy_changes_alone() {
+        let one: SlotSet = [1, 2].into_iter().collect();
+        let mut other = one.clone();
+        other.remove(1);
+        other.insert(3);
+        assert_eq!((one.to_string(), other.to_string()), ("1-2".to_owned(), "2-3".to_owned()));
+        assert_ne!(one, other);
     }
 
     #[test]

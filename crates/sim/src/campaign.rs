@@ -42,7 +42,7 @@ impl Campaign {
         let mut barren = 0;
         let mut seed = first;
         while campaign.total.failovers < failovers && barren < BARREN_RUNS_MAX {
-            let outcome = play(seed, mutation, Trace::new(None));
+            let outcome = play(seed, mutation, Trace::none());
             barren = if outcome.failovers == 0 { barren + 1 } else { 0 };
             campaign.add(outcome);
             progress(&campaign);
@@ -67,7 +67,6 @@ impl Campaign {
         total.failovers += outcome.failovers;
         total.rounds += outcome.rounds;
         total.events += outcome.events;
-        total.hash = total.hash.rotate_left(5) ^ outcome.hash;
         total.split_votes += outcome.split_votes;
         total.failover_times.extend(outcome.failover_times);
         total.recovery_times.extend(outcome.recovery_times);
@@ -117,8 +116,7 @@ impl fmt::Display for Campaign {
             f,
             "writes               {} tried, {} acknowledged, {} lost ({} of them once held by all)",
             total.tried, total.acknowledged, total.lost, total.lost_old
-        )?;
-        writeln!(f, "trace hash           {:016x}", total.hash)
+        )
     }
 }
 

@@ -3,7 +3,7 @@
 //! As the client libraries do: any error, silence or lost connection sends them back to the
 //! sentinels. A write without an answer counts as neither written nor lost.
 
-use crate::queue::Event;
+use crate::event::Event;
 use crate::setup::{GROUP, NODES, between, host_of};
 use crate::traffic::{Notice, Party, Payload, Purpose, Side};
 use crate::world::World;

@@ -104,7 +104,7 @@ mod tests {
     fn clusters_survive() {
         let mut elections = 0;
         for seed in 1..=SEEDS {
-            let outcome = play(seed, None, Trace::new(None));
+            let outcome = play(seed, None, Trace::none());
             assert_eq!(outcome.violation, None, "seed {seed}");
             elections += outcome.elections;
         }
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn one_seed_is_one_run() {
-        let hash = || play(7, None, Trace::new(None)).hash;
+        let hash = || play(7, None, Trace::to(std::io::sink())).hash;
         assert_eq!(hash(), hash());
     }
 
@@ -121,7 +121,7 @@ mod tests {
     fn broken_rules_are_noticed() {
         for mutation in Mutation::ALL {
             let is_noticed =
-                |seed: u64| play(seed, Some(mutation), Trace::new(None)).violation.is_some();
+                |seed: u64| play(seed, Some(mutation), Trace::none()).violation.is_some();
             assert!((1..=5 * SEEDS).any(is_noticed), "{}", mutation.name());
         }
     }

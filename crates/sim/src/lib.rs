@@ -8,6 +8,7 @@ pub mod campaign;
 mod client;
 mod clock;
 pub mod cluster;
+mod event;
 mod fault;
 mod ledger;
 mod machine;

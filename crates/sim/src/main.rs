@@ -7,6 +7,10 @@ use sim::{Mutation, Outcome, Trace, cluster, play};
 use std::io::{self, BufWriter};
 use std::process::ExitCode;
 
+/// A run allocates with nearly every event.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// A line of progress after so many runs.
 const PROGRESS_RUNS: u64 = 250;
 
@@ -37,6 +41,13 @@ struct Wish {
     clusters: Option<u64>,
     cluster_mutations: Vec<cluster::Mutation>,
     trace: bool,
+}
+
+impl Wish {
+    /// The trace of a single run.
+    fn trace(&self) -> Trace {
+        if self.trace { Trace::to(BufWriter::new(io::stdout())) } else { Trace::to(io::sink()) }
+    }
 }
 
 fn main() -> ExitCode {
@@ -95,10 +106,8 @@ fn parse(arguments: &[String]) -> Result<Wish, String> {
 }
 
 fn play_one(seed: u64, wish: &Wish) -> bool {
-    let sink: Option<Box<dyn io::Write>> =
-        if wish.trace { Some(Box::new(BufWriter::new(io::stdout()))) } else { None };
     let Outcome { violation, failovers, events, hash, .. } =
-        play(seed, wish.mutations.first().copied(), Trace::new(sink));
+        play(seed, wish.mutations.first().copied(), wish.trace());
     println!("seed {seed}: {failovers} failovers, {events} events, trace hash {hash:016x}");
     if let Some(what) = &violation {
         println!("violation: {what}");
@@ -110,10 +119,8 @@ fn play_one(seed: u64, wish: &Wish) -> bool {
 fn play_clusters(wish: &Wish) -> bool {
     let count = wish.clusters.unwrap_or(0);
     if let Some(seed) = wish.seed {
-        let sink: Option<Box<dyn io::Write>> =
-            if wish.trace { Some(Box::new(BufWriter::new(io::stdout()))) } else { None };
         let rule = wish.cluster_mutations.first().copied();
-        let outcome = cluster::play(seed, rule, Trace::new(sink));
+        let outcome = cluster::play(seed, rule, wish.trace());
         println!("seed {seed}: {} elections, hash {:016x}", outcome.elections, outcome.hash);
         outcome.violation.iter().for_each(|what| println!("violation: {what}"));
         return outcome.violation.is_none();
@@ -121,7 +128,7 @@ fn play_clusters(wish: &Wish) -> bool {
     let mut fine = true;
     for &rule in &wish.cluster_mutations {
         let found = (wish.first..wish.first + count).find_map(|seed| {
-            Some((seed, cluster::play(seed, Some(rule), Trace::new(None)).violation?))
+            Some((seed, cluster::play(seed, Some(rule), Trace::none()).violation?))
         });
         fine &= found.is_some();
         match found {
@@ -134,7 +141,7 @@ fn play_clusters(wish: &Wish) -> bool {
     }
     let (mut elections, mut times) = (0, Vec::new());
     for seed in wish.first..wish.first + count {
-        let outcome = cluster::play(seed, None, Trace::new(None));
+        let outcome = cluster::play(seed, None, Trace::none());
         elections += outcome.elections;
         times.extend(outcome.healing_times);
         if let Some(what) = outcome.violation {

@@ -6,7 +6,7 @@
 //! closes its connections, a host without power closes none, and whoever speaks to an end that is
 //! gone is told so by a reset, if the host is there to tell.
 
-use crate::queue::Event;
+use crate::event::Event;
 use crate::setup::{HOSTS, between};
 use crate::traffic::{Notice, Packet, Party, Payload, Purpose, Role, Side};
 use crate::world::World;
@@ -248,7 +248,7 @@ mod tests {
 
     /// A world in which two clients' hosts may speak to nobody but by these tests.
     fn world(seed: u64) -> World {
-        let mut world = World::new(seed, None, Trace::new(None));
+        let mut world = World::new(seed, None, Trace::none());
         world.clients_write = false;
         world.run(3_000, |_| false);
         world

@@ -1,9 +1,9 @@
 //! A node: a process with a server thread and a sentinel thread, and the disk that outlives it.
 
+use crate::event::Event;
 use crate::fault::Survives;
 use crate::machine::Machine;
 use crate::mutation::Mutation;
-use crate::queue::Event;
 use crate::server::{Server, Snapshot};
 use crate::setup::{GROUP, NODES, SERVER_PORT, host_name};
 use crate::start::Starting;

@@ -1,60 +1,66 @@
 //! The events to come, ordered by time and, within a millisecond, by the order in which they were
 //! planned. This order is the whole schedule of a run.
 
-use crate::fault::Fault;
-use crate::traffic::{Notice, Packet, Part, Party, Role, Side};
 use base::Millis;
-use std::collections::BTreeMap;
-
-/// Something that happens.
-#[derive(Clone, Debug)]
-pub(crate) enum Event {
-    /// A packet reaches a host.
-    Packet { connection: u64, to: Side, packet: Packet },
-    /// The system tells a process of a connection.
-    Notify { party: Party, life: u64, connection: u64, role: Role, notice: Notice },
-    /// A connection was not opened in time.
-    ConnectTimeout { connection: u64 },
-    /// A machine's timer.
-    Timer { node: usize, part: Part, life: u64 },
-    /// The next piece of a snapshot may be sent to a replica.
-    Piece { node: usize, life: u64, replica: u64 },
-    /// A snapshot that was received is loaded.
-    Loaded { node: usize, life: u64, token: u64 },
-    /// A node that starts looks around.
-    StartTurn { node: usize, life: u64 },
-    /// A node saves its data set.
-    Save { node: usize, life: u64 },
-    /// A client's timer; stale if `turn` is not its present one.
-    ClientTurn { client: usize, turn: u64 },
-    /// A fault begins.
-    Fault(Fault),
-    /// A fault ends.
-    Heal(Fault),
-    /// A process is killed (a trap that was sprung) and restarted later.
-    KillSoon { node: usize, life: u64, down_for: u64 },
-    /// A dead node is started.
-    Restart { node: usize },
-}
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
 /// The events to come.
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
-    events: BTreeMap<(Millis, u64), Event>,
+#[derive(Debug)]
+pub(crate) struct Queue<E> {
+    /// When, as which one it was planned, and where it lies: events are large, and stay in their place.
+    order: BinaryHeap<Reverse<(Millis, u64, usize)>>,
+    events: Vec<Option<E>>,
+    free: Vec<usize>,
     planned: u64,
 }
 
-impl Queue {
+impl<E> Default for Queue<E> {
+    fn default() -> Queue<E> {
+        Queue { order: BinaryHeap::new(), events: Vec::new(), free: Vec::new(), planned: 0 }
+    }
+}
+
+impl<E> Queue<E> {
     /// Plans an event.
-    pub(crate) fn plan(&mut self, at: Millis, event: Event) {
+    pub(crate) fn plan(&mut self, at: Millis, event: E) {
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.events.push(None);
+            self.events.len() - 1
+        });
+        self.events[place] = Some(event);
         self.planned += 1;
-        self.events.insert((at, self.planned), event);
+        self.order.push(Reverse((at, self.planned, place)));
+    }
+
+    /// When the next event is due.
+    pub(crate) fn next_at(&self) -> Option<Millis> {
+        self.order.peek().map(|Reverse((at, ..))| *at)
     }
 
     /// The next event not later than `until`, with its time.
-    pub(crate) fn next(&mut self, until: Millis) -> Option<(Millis, Event)> {
-        let entry = self.events.first_entry().filter(|entry| entry.key().0 <= until)?;
-        let ((at, _), event) = entry.remove_entry();
-        Some((at, event))
+    pub(crate) fn next(&mut self, until: Millis) -> Option<(Millis, E)> {
+        self.next_at().filter(|at| *at <= until)?;
+        let Reverse((at, _, place)) = self.order.pop()?;
+        self.free.push(place);
+        Some((at, self.events[place].take()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_come_by_time_and_then_as_they_were_planned() {
+        let mut queue = Queue::default();
+        for (at, event) in [(2, 'c'), (1, 'a'), (1, 'b'), (3, 'e')] {
+            queue.plan(Millis(at), event);
+        }
+        assert_eq!(queue.next(Millis(2)), Some((Millis(1), 'a')));
+        queue.plan(Millis(2), 'd');
+        let due = std::iter::from_fn(|| queue.next(Millis(2))).map(|(_, event)| event);
+        assert_eq!(due.collect::<String>(), "bcd");
+        assert_eq!(queue.next_at(), Some(Millis(3)));
     }
 }

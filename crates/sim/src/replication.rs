@@ -1,8 +1,8 @@
 //! The driver of the replication machines: what `redoubt` does with sockets and threads, here with
 //! the simulated network.
 
+use crate::event::Event;
 use crate::mutation::Mutation;
-use crate::queue::Event;
 use crate::server::{Loading, Sending, Snapshot};
 use crate::setup::between;
 use crate::traffic::{Notice, Payload, Side};

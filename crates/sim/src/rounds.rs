@@ -7,10 +7,10 @@
 //! within [`healing_bound`] there must be one primary on which all sentinels agree, and replicas
 //! that equal it in offset and contents.
 
+use crate::event::Event;
 use crate::fault::{Fault, Kinds, draw_round};
 use crate::machine::Machine;
 use crate::mutation::Mutation;
-use crate::queue::Event;
 use crate::setup::{GROUP, NODES, Setup, between, host_of};
 use crate::trace::Trace;
 use crate::world::World;

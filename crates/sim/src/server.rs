@@ -4,8 +4,8 @@
 //! two nodes that hold the same bytes of one history must have one digest: the ledger compares them
 //! at every offset of every history.
 
+use crate::event::Event;
 use crate::mutation::Mutation;
-use crate::queue::Event;
 use crate::setup::{NODES, SERVER_PORT, host_name};
 use crate::trace::{EMPTY_DIGEST, hash_bytes};
 use crate::traffic::{Part, Party, Purpose, Side};

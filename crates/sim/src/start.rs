@@ -4,8 +4,8 @@
 //! `redoubt` one question follows the other, each on a connection of its own, and who does not answer in
 //! time is given up.
 
+use crate::event::Event;
 use crate::mutation::misheard;
-use crate::queue::Event;
 use crate::setup::{SERVER_PORT, host_name, host_of};
 use crate::traffic::{Notice, Party, Payload, Purpose, Side};
 use crate::world::World;
@@ -196,7 +196,7 @@ mod tests {
     /// The primary is killed, loses its data and is back within `down-after`. What the group holds
     /// in the end, and whether a replica was emptied on the way.
     fn fast_restart(seed: u64, asks: bool) -> (usize, bool) {
-        let mut world = World::new(seed, None, Trace::new(None));
+        let mut world = World::new(seed, None, Trace::none());
         world.form();
         world.run(2_000, |_| false);
         world.kill(0, true, Survives::Nothing);

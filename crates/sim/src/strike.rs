@@ -1,7 +1,7 @@
 //! Faults in a world: how they begin and how they end.
 
+use crate::event::Event;
 use crate::fault::{Fault, Kind, Survives, Target, Trap};
-use crate::queue::Event;
 use crate::setup::{HOSTS, NODES, between};
 use crate::traffic::Part;
 use crate::world::World;

@@ -1,4 +1,4 @@
-//! The trace of a run: every event as a line, hashed always and written out if somebody listens.
+//! The trace of a run: every event as a line, which is hashed and written out if somebody listens.
 //!
 //! Two runs of one seed are the same run exactly if their hashes are equal, so that the hash is the
 //! test of determinism. The hash is FNV-1a over the lines, 64 bits.
@@ -26,22 +26,26 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// A trace that is hashed, and written to `sink` if there is one.
-    pub fn new(sink: Option<Box<dyn Write>>) -> Trace {
-        Trace { hash: HASH_START, lines: 0, line: String::new(), sink }
+    /// A trace that is hashed, and written to `sink`.
+    pub fn to(sink: impl Write + 'static) -> Trace {
+        Trace { sink: Some(Box::new(sink)), ..Trace::none() }
+    }
+
+    /// One whose lines are only counted: making them takes a fifth of the time of a run.
+    pub fn none() -> Trace {
+        Trace { hash: HASH_START, lines: 0, line: String::new(), sink: None }
     }
 
     /// Adds a line.
     pub(crate) fn note(&mut self, now: Millis, what: fmt::Arguments<'_>) {
+        self.lines += 1;
+        let Some(sink) = &mut self.sink else { return };
         self.line.clear();
         // Writing to a string cannot fail.
         let _ = writeln!(self.line, "{now} {what}");
         self.hash = hash_bytes(self.hash, self.line.as_bytes());
-        self.lines += 1;
-        if let Some(sink) = &mut self.sink {
-            // A trace that cannot be written is of no use to anybody; the run goes on.
-            let _ = sink.write_all(self.line.as_bytes());
-        }
+        // A trace that cannot be written is of no use to anybody; the run goes on.
+        let _ = sink.write_all(self.line.as_bytes());
     }
 
     /// The hash of all lines so far.

@@ -10,6 +10,7 @@ use crate::traffic::{Notice, Part, Party, Payload, Purpose, Side};
 use crate::world::World;
 use base::{HostPort, RunId};
 use sentinel::{Action, ClientId, Event, LinkId, Reply, ScriptId};
+use std::fmt;
 
 impl World {
     /// Performs what a sentinel wants done, and looks at what it now says.
@@ -254,6 +255,9 @@ fn plea(command: &[Vec<u8>]) -> Option<(u64, RunId)> {
 }
 
 /// A command as the trace shows it.
-pub(crate) fn shown(command: &[Vec<u8>]) -> String {
-    command.iter().map(|word| String::from_utf8_lossy(word)).collect::<Vec<_>>().join(" ")
+fn shown(command: &[Vec<u8>]) -> impl fmt::Display {
+    fmt::from_fn(move |out| {
+        let words: Vec<_> = command.iter().map(|word| String::from_utf8_lossy(word)).collect();
+        out.write_str(&words.join(" "))
+    })
 }

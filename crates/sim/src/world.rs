@@ -6,13 +6,14 @@
 
 use crate::client::Client;
 use crate::clock::Clock;
+use crate::event::Event;
 use crate::fault::Trap;
 use crate::ledger::Ledger;
 use crate::machine::Machine;
 use crate::mutation::Mutation;
 use crate::network::Network;
 use crate::node::{Node, new_identity};
-use crate::queue::{Event, Queue};
+use crate::queue::Queue;
 use crate::setup::{CLIENTS, NODES, Setup};
 use crate::trace::Trace;
 use crate::traffic::{Notice, Part, Party, Payload, Purpose, Role};
@@ -28,7 +29,7 @@ pub struct World {
     pub(crate) now: Millis,
     pub(crate) random: Random,
     pub(crate) setup: Setup,
-    pub(crate) queue: Queue,
+    pub(crate) queue: Queue<Event>,
     pub(crate) network: Network,
     pub(crate) nodes: Vec<Node>,
     /// Those of the nodes.

@@ -5,8 +5,8 @@
 
 use sim::campaign::Campaign;
 use sim::{Mutation, Trace, cluster, play};
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 /// The failovers of the short campaign.
 const FAILOVERS: u64 = 50;
@@ -32,7 +32,7 @@ fn kept_seeds_hold() {
     let seeds = kept_seeds("seed ");
     assert!(!seeds.is_empty());
     for seed in seeds {
-        assert_eq!(play(seed, None, Trace::new(None)).violation, None, "seed {seed}");
+        assert_eq!(play(seed, None, Trace::none()).violation, None, "seed {seed}");
     }
 }
 
@@ -41,18 +41,19 @@ fn kept_seeds_of_clusters_hold() {
     let seeds = kept_seeds("cluster seed ");
     assert!(!seeds.is_empty());
     for seed in seeds {
-        let outcome = cluster::play(seed, None, Trace::new(None));
+        let outcome = cluster::play(seed, None, Trace::none());
         assert_eq!(outcome.violation, None, "seed {seed}");
     }
 }
 
 #[test]
 fn one_seed_is_one_run() {
+    let traced = |seed: u64| play(seed, None, Trace::to(io::sink()));
     for seed in [1, 2, 3] {
-        let (first, second) =
-            (play(seed, None, Trace::new(None)), play(seed, None, Trace::new(None)));
+        let (first, second) = (traced(seed), traced(seed));
         assert_eq!((first.hash, first.events), (second.hash, second.events), "seed {seed}");
-        assert_ne!(first.hash, play(seed + 10, None, Trace::new(None)).hash);
+        assert_eq!(play(seed, None, Trace::none()).events, first.events, "seed {seed}");
+        assert_ne!(first.hash, traced(seed + 10).hash);
     }
 }
 
@@ -91,7 +92,7 @@ fn broken_rules_are_noticed_and_only_they() {
         let seed = campaign.total.seed;
         let what = campaign.total.violation.unwrap_or_default();
         assert!(complaints.iter().any(|part| what.contains(part)), "{}: {what}", rule.name());
-        let whole = play(seed, None, Trace::new(None));
+        let whole = play(seed, None, Trace::none());
         assert_eq!(whole.violation, None, "seed {seed} fails without the mutation, too");
     }
 }

@@ -124,7 +124,8 @@ pub fn soak() -> Outcome {
 
 fn amount(amount: &Amount, verdicts: &mut Verdicts) {
     verdicts.step("cargo test", |verdicts| cargo_test(amount, verdicts));
-    let sim = run::loudly("cargo", &["build", "--release", "--package", "sim"]);
+    // Beside the program, so that what they share is built once.
+    let sim = run::loudly("cargo", &["build", "--release", "-p", "sim", "-p", "redoubt"]);
     let simulated = thread::scope(|scope| {
         let simulated = scope.spawn(|| sim.and_then(|()| simulate(amount)));
         verdicts.step("interop", |verdicts| interop::play(&Program::redoubt()?, "", verdicts));

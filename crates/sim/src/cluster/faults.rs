@@ -56,8 +56,8 @@ impl World {
             let begins = between(&mut self.random, 0, WITHIN);
             let span = between(&mut self.random, timeout / 2, timeout * 6);
             let (from, to) = (self.now + Millis(begins), self.now + Millis(begins + span));
-            self.network.plan(from, Event::Fault(fault, true));
-            self.network.plan(to, Event::Fault(fault, false));
+            self.queue.plan(from, Event::Fault(fault, true));
+            self.queue.plan(to, Event::Fault(fault, false));
             last = last.max(Millis(begins + span + 1));
         }
         last

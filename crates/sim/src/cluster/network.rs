@@ -39,8 +39,6 @@ pub(super) enum Event {
 /// The connections, and what is under way.
 #[derive(Debug, Default)]
 pub(super) struct Network {
-    events: BTreeMap<(Millis, u64), Event>,
-    planned: u64,
     others: BTreeMap<End, End>,
     /// What is under way to an end.
     flying: BTreeMap<End, VecDeque<Vec<u8>>>,
@@ -49,19 +47,6 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn plan(&mut self, at: Millis, event: Event) {
-        self.planned += 1;
-        self.events.insert((at, self.planned), event);
-    }
-
-    pub(super) fn next_at(&self) -> Option<Millis> {
-        self.events.first_key_value().map(|((at, _), _)| *at)
-    }
-
-    pub(super) fn next(&mut self) -> Option<Event> {
-        self.events.pop_first().map(|(_, event)| event)
-    }
-
     pub(super) fn is_cut(&self, one: usize, other: usize) -> bool {
         self.cuts.get(&(one.min(other), one.max(other))).is_some_and(|&count| count > 0)
     }
@@ -87,7 +72,7 @@ impl World {
     pub(super) fn open(&mut self, from: End, to: usize) {
         let until = self.now + CONNECT_MAX;
         let at = self.now + self.latency();
-        self.network.plan(at, Event::Open { from, to, until });
+        self.queue.plan(at, Event::Open { from, to, until });
     }
 
     /// Somebody's wish to connect arrives. Gives the end at which it is accepted.
@@ -98,27 +83,27 @@ impl World {
             } else {
                 Event::Closed(from)
             };
-            self.network.plan(self.now + RETRY, event);
+            self.queue.plan(self.now + RETRY, event);
             return;
         }
         let now = self.now;
         let at = now + self.latency();
         let Some(machine) = &mut self.hosts[to].machine else {
-            self.network.plan(at, Event::Closed(from));
+            self.queue.plan(at, Event::Closed(from));
             return;
         };
         let link = machine.handle_accepted(now);
         let end = End { host: to, link };
         self.network.others.insert(from, end);
         self.network.others.insert(end, from);
-        self.network.plan(at, Event::Opened(from));
+        self.queue.plan(at, Event::Opened(from));
     }
 
     pub(super) fn transmit(&mut self, from: End, bytes: Vec<u8>) {
         let Some(to) = self.network.other_end(from) else { return };
         let at = self.now + self.latency();
         self.network.flying.entry(to).or_default().push_back(bytes);
-        self.network.plan(at, Event::Data(to));
+        self.queue.plan(at, Event::Data(to));
     }
 
     /// True if what is to arrive at `end` cannot yet, and will later.
@@ -128,7 +113,7 @@ impl World {
             .other_end(end)
             .is_some_and(|other| self.network.is_cut(end.host, other.host));
         if is_cut {
-            self.network.plan(self.now + RETRY, Event::Data(end));
+            self.queue.plan(self.now + RETRY, Event::Data(end));
         }
         is_cut
     }
@@ -139,7 +124,7 @@ impl World {
         if let Some(other) = self.network.others.remove(&end) {
             self.network.others.remove(&other);
             let at = self.now + self.latency();
-            self.network.plan(at, Event::Closed(other));
+            self.queue.plan(at, Event::Closed(other));
         }
     }
 }

@@ -5,6 +5,7 @@ use super::machine::Machine;
 use super::mutation::{Mutation, without_slots, without_votes};
 use super::network::{End, Event, Network};
 use super::transfers::{Chore, Keys, Mover};
+use crate::queue::Queue;
 use crate::setup::{between, pick};
 use crate::trace::Trace;
 use base::random::Random;
@@ -57,6 +58,7 @@ pub(super) struct World {
     pub(super) random: Random,
     pub(super) trace: Trace,
     pub(super) checks: Checks,
+    pub(super) queue: Queue<Event>,
     pub(super) network: Network,
     pub(super) hosts: Vec<Host>,
     /// How many shards there are; the first hosts begin as their primaries.
@@ -117,6 +119,7 @@ impl World {
             now: Millis(0),
             trace,
             checks: Checks::default(),
+            queue: Queue::default(),
             network: Network::default(),
             hosts: hosts.collect(),
             primaries,
@@ -230,7 +233,7 @@ impl World {
             let timers =
                 timers.filter_map(|(at, host)| Some((host.machine.as_ref()?.poll_timeout(), at)));
             let timer = timers.min();
-            let event = self.network.next_at();
+            let event = self.queue.next_at();
             let due = [timer.map(|(at, _)| at), event, Some(self.next_step)];
             let next = due.into_iter().flatten().min().unwrap_or(until).max(self.now);
             if next > until {
@@ -239,7 +242,7 @@ impl World {
             }
             self.now = next;
             if event.is_some_and(|at| at <= next) {
-                if let Some(event) = self.network.next() {
+                if let Some((_, event)) = self.queue.next(next) {
                     self.happen(event);
                 }
             } else if self.next_step <= next {
@@ -275,7 +278,7 @@ impl World {
         };
         if self.hosts[host].is_frozen {
             // Its sockets fill; it reads them when it wakes, in their order.
-            self.network.plan(self.now + STEP, event);
+            self.queue.plan(self.now + STEP, event);
             return;
         }
         let now = self.now;
@@ -424,7 +427,7 @@ impl World {
                     if self.kills_voters && bytes.get(13) == Some(&6) && self.random.one_in(2) {
                         self.trace.note(now, format_args!("{host} is killed after its vote"));
                         self.kill(host);
-                        self.network.plan(now + TRAPPED, Event::Start(host));
+                        self.queue.plan(now + TRAPPED, Event::Start(host));
                     }
                 }
                 Action::Disconnect(link) => self.close(End { host, link }),
