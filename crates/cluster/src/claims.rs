@@ -83,14 +83,16 @@ impl Cluster {
 
     /// A known node tells which slots it has, or its primary.
     pub(crate) fn hear_slots(&mut self, now: Millis, id: NodeId, header: &Header) {
-        self.confirm(id, &header.slots);
+        self.confirm(id, header);
         let Some(peer) = self.peers.get(&id) else { return };
         let known = if peer.is_primary() {
             Some(peer)
         } else {
             peer.primary().and_then(|id| self.node(id))
         };
-        if known.is_some_and(|known| known.slots != header.slots) {
+        let is_news =
+            |known: &Node| known.slots != header.slots || header.slots.meets(&self.unclaimed);
+        if known.is_some_and(is_news) {
             if peer.is_primary() {
                 self.take_claims(now, id, &header.slots);
             }
@@ -101,9 +103,10 @@ impl Cluster {
 
     /// Tells a node whose slots those are that it claims wrongly, or believes to be its primary's.
     pub(crate) fn correct(&mut self, id: NodeId, header: &Header) {
-        let claimed = header.slots.without(&self.unclaimed);
         let is_newer = |owner: &&Node| {
-            owner.id != id && owner.epoch > header.epoch && owner.slots.meets(&claimed)
+            owner.id != id
+                && owner.epoch > header.epoch
+                && self.claims_of(owner).meets(&header.slots)
         };
         let updates: Vec<Body> = self
             .nodes()
@@ -111,7 +114,7 @@ impl Cluster {
             .map(|owner| Body::Update {
                 node: owner.id,
                 epoch: owner.epoch,
-                slots: owner.slots.clone(),
+                slots: self.claims_of(owner),
             })
             .collect();
         for update in updates {
@@ -139,6 +142,7 @@ impl Cluster {
         let Some(epoch) = self.node(claimant).map(|node| node.epoch) else { return };
         let mine = self.my_primary().map(|primary| primary.id);
         let unclaimed = std::mem::take(&mut self.unclaimed);
+        let yielded = unclaimed.or(&self.granted_up_to(epoch).and(&self.myself.slots));
         let (mut taken, mut lost) = (claimed.clone(), SlotSet::default());
         for owner in self.nodes_mut().filter(|node| node.id != claimant) {
             if !owner.slots.meets(claimed) {
@@ -146,8 +150,8 @@ impl Cluster {
             }
             let mut contested = owner.slots.and(claimed);
             if owner.epoch >= epoch {
-                taken = taken.without(&contested.without(&unclaimed));
-                contested = contested.and(&unclaimed);
+                taken = taken.without(&contested.without(&yielded));
+                contested = contested.and(&yielded);
             }
             owner.slots = owner.slots.without(&contested);
             if Some(owner.id) == mine {
@@ -158,6 +162,7 @@ impl Cluster {
         node.slots = node.slots.or(&taken);
         let given_up = node.slots.without(claimed);
         self.unclaimed = unclaimed.without(&taken).or(&given_up);
+        self.end_taken_over();
         self.redirect_imports(claimant, &taken);
         self.moves.retain(|&slot, one| matches!(one, Move::From(_)) || !taken.contains(slot));
         self.changed(if lost.is_empty() { Unsaved::Knowledge } else { Unsaved::Promises });
@@ -190,15 +195,13 @@ impl Cluster {
         self.log(Level::Notice, text);
     }
 
-    /// Two primaries never keep one epoch: the one with the smaller id takes a new one. Not while it has granted slots, and does
-    /// not know yet whether they were taken: it would claim them anew, and whoever has taken them would give way.
+    /// Two primaries never keep one epoch: the one with the smaller id takes a new one.
     fn part_epochs(&mut self, now: Millis, id: NodeId) {
         let Some(peer) = self.peers.get(&id) else { return };
         let collide = self.myself.is_primary()
             && peer.is_primary()
             && peer.epoch == self.myself.epoch
-            && self.myself.id < id
-            && self.held_slots().is_empty();
+            && self.myself.id < id;
         if collide {
             self.raise_epoch(now);
             let epoch = self.myself.epoch;

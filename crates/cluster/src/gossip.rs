@@ -21,7 +21,7 @@ impl Cluster {
     /// What this node says of itself.
     pub(crate) fn header(&self) -> Header {
         let primary = self.my_primary().unwrap_or(&self.myself);
-        let incomplete = self.is_incomplete();
+        let (incomplete, withheld) = (self.is_incomplete(), self.withheld());
         let flags = self.myself.flags()
             | Flags::MYSELF
             | Flags::EXTENSIONS
@@ -41,11 +41,14 @@ impl Cluster {
                 (false, true) => self.myself.offset,
                 (false, false) => self.myself.offset.max(1),
             },
-            slots: primary.slots.clone(),
+            slots: primary.slots.without(&withheld),
             address,
             flags,
             finds_down: !self.standing.is_up(),
-            marks: Marks::EXTENSIONS | Marks::MOVES | Marks::PAUSED.when(self.stands_still()),
+            marks: Marks::EXTENSIONS
+                | Marks::MOVES
+                | Marks::PAUSED.when(self.stands_still())
+                | Marks::WITHHOLDS.when(!withheld.is_empty()),
         }
     }
 

@@ -16,6 +16,7 @@ mod election;
 mod failing;
 mod file;
 mod gossip;
+mod granted;
 mod handover;
 mod hear;
 mod links;

@@ -316,6 +316,7 @@ impl Cluster {
             self.tend_links(now);
             self.ping_somebody(now);
             self.judge_silence(now);
+            self.tend_taken(now);
             self.tend_order(now);
             self.follow_moved(now);
             self.answer_late(now);

@@ -7,6 +7,7 @@
 //!
 //! Invariants:
 //! - The source serves a granted slot to nobody before it has heard what has become of it.
+//! - It does not win it back by an epoch that it takes for another reason (`granted.rs`).
 //! - A target that has refused never claims: it may be asked again, on another connection, and answers the same.
 //! - What is left of a transfer that broke off is dropped by whoever has it ([`Cluster::take_arrivals`]), before other keys
 //!   of these slots may come.
@@ -18,6 +19,7 @@
 //! | the target, behind it | its successor claims if it knows of the grant; else it refuses when it is asked, as the target does when it is back without the slots |
 
 use crate::action::Level;
+use crate::granted::Taken;
 use crate::machine::{Cluster, Unsaved};
 use crate::node::Node;
 use crate::slots::SlotSet;
@@ -79,8 +81,8 @@ pub(crate) struct Transfer {
     pub(crate) heard: Millis,
     /// For how long clients had to wait.
     pub(crate) held: Millis,
-    /// The target may have claimed the slots.
-    pub(crate) is_granted: bool,
+    /// The target may have claimed the slots, under this epoch at least.
+    pub(crate) granted_above: Option<u64>,
 }
 
 impl Transfer {
@@ -126,16 +128,7 @@ pub(crate) struct Transfers {
     /// What was granted to this node's primary, and above which epochs: the newest last.
     grants: VecDeque<(SlotSet, u64)>,
     /// What this node has taken over, until the source has said so.
-    unconfirmed: Vec<Taken>,
-}
-
-/// Slots that were taken over by the transfer of that name.
-#[derive(Clone, Debug)]
-struct Taken {
-    name: RunId,
-    source: NodeId,
-    slots: SlotSet,
-    at: Millis,
+    pub(crate) unconfirmed: Vec<Taken>,
 }
 
 impl Transfers {
@@ -227,6 +220,9 @@ impl Cluster {
     pub fn grant(&mut self, name: RunId) -> Result<u64, String> {
         self.carry_on(name, Phase::Granted)?;
         self.current_epoch = self.current_epoch.saturating_add(1);
+        if let Some(one) = self.transfers.known.iter_mut().find(|one| one.name == name) {
+            one.granted_above = Some(self.current_epoch);
+        }
         self.changed(Unsaved::Promises);
         self.finish();
         Ok(self.current_epoch)
@@ -234,12 +230,14 @@ impl Cluster {
 
     /// Whether slots that were granted are another's by now, as others say.
     pub fn is_taken_over(&self, name: RunId) -> bool {
-        self.transfers.get(name).is_some_and(|one| !one.slots.meets(&self.myself.slots))
+        let is_gone = |one: &Transfer| !one.slots.meets(&self.myself.slots);
+        self.transfers.get(name).is_some_and(|one| one.phase == Phase::Done || is_gone(one))
     }
 
     /// The target has the slots.
     pub fn handle_taken(&mut self, now: Millis, name: RunId) {
-        let Some(one) = self.transfers.get(name).cloned() else { return };
+        let open = self.transfers.get(name).filter(|one| one.phase != Phase::Done);
+        let Some(one) = open.cloned() else { return };
         let lost = one.slots.and(&self.myself.slots);
         self.enter_phase(name, Phase::Done, "");
         if !lost.is_empty() {
@@ -276,7 +274,7 @@ impl Cluster {
     /// The transfer has come to nothing: clients of the slots go on here.
     pub fn handle_given_up(&mut self, now: Millis, name: RunId, why: &str) {
         let Some(one) = self.transfers.get(name) else { return };
-        let (was_granted, ids) = (one.is_granted, (one.source, one.target));
+        let (was_granted, ids) = (one.granted_above.is_some(), (one.source, one.target));
         if !one.phase.is_last() {
             self.enter_phase(name, Phase::Failed, why);
             self.log(
@@ -328,7 +326,8 @@ impl Cluster {
         let Some(one) = self.transfers.get(name) else { return };
         let (slots, source) = (one.slots.clone(), one.source);
         self.claim(&slots);
-        self.transfers.unconfirmed.push(Taken { name, source, slots: slots.clone(), at: now });
+        let taken = Taken { name, source, slots: slots.clone(), at: now, has_lapsed: false };
+        self.transfers.unconfirmed.push(taken);
         self.own_unsettled(&slots);
         self.enter_phase(name, Phase::Done, "");
         // Whoever replaces this node later is elected under a higher one, for the source has told everybody of `above`.
@@ -339,43 +338,6 @@ impl Cluster {
         self.tell_news(now);
         let epoch = self.myself.epoch;
         self.log(Level::Notice, format!("Took over slots {slots} under configEpoch {epoch}"));
-    }
-
-    /// `id` claims exactly these slots: it knows that the others were taken over.
-    pub(crate) fn confirm(&mut self, id: NodeId, claimed: &SlotSet) {
-        let is_open = |taken: &Taken| taken.source != id || taken.slots.meets(claimed);
-        self.transfers.unconfirmed.retain(is_open);
-    }
-
-    /// The source of a transfer, or its successor, may have taken a higher epoch after the grant, for another reason. It
-    /// claims what it has granted under that one until it hears that it is taken. This node claims it again, above that;
-    /// but not when so much time has passed that it may have been replaced itself, and not know it. Then the transfer has
-    /// come to nothing, and the source is told so when it asks.
-    pub(crate) fn insist(&mut self, now: Millis, claimant: NodeId, claimed: &SlotSet) {
-        let Some(other) = self.node(claimant) else { return };
-        let (shard, epoch) = (self.shard_of(other), other.epoch);
-        if self.transfers.unconfirmed.is_empty() || self.myself.epoch >= epoch {
-            return;
-        }
-        let denied = claimed.and(&self.myself.slots);
-        let (denied, open): (Vec<Taken>, _) =
-            std::mem::take(&mut self.transfers.unconfirmed).into_iter().partition(|taken| {
-                let source = self.node(taken.source);
-                source.is_some_and(|source| self.shard_of(source) == shard)
-                    && taken.slots.meets(&denied)
-            });
-        self.transfers.unconfirmed = open;
-        let patience = self.settings.node_timeout;
-        let insists = self.myself.is_primary();
-        if insists && denied.iter().any(|taken| now.since(taken.at) < patience) {
-            self.transfers.unconfirmed.extend(denied);
-            self.current_epoch = self.current_epoch.max(epoch);
-            self.raise_epoch(now);
-            return;
-        }
-        for taken in denied {
-            self.enter_phase(taken.name, Phase::Failed, "The source claims the slots again");
-        }
     }
 
     /// Makes slots this node's, whosever they were.
@@ -502,7 +464,6 @@ impl Cluster {
             one.held = one.held + now.since(one.updated);
         }
         one.phase = phase;
-        one.is_granted |= phase == Phase::Granted;
         message.clone_into(&mut one.message);
         (one.updated, one.heard) = (now, now);
         self.duty_changed();

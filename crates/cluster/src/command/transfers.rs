@@ -155,7 +155,7 @@ impl Cluster {
             updated: now,
             heard: now,
             held: Millis(0),
-            is_granted: false,
+            granted_above: None,
         });
     }
 

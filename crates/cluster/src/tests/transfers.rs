@@ -35,6 +35,14 @@ impl Net {
         format!("takeslots {} {above} 0 9", errand.name)
     }
 
+    /// A node takes an epoch above that under which anybody claims what it has granted.
+    fn outbid(&mut self, host: usize) {
+        let now = self.now;
+        self.machine(host).current_epoch += 5;
+        self.machine(host).raise_epoch(now);
+        self.perform(host);
+    }
+
     fn has(&mut self, host: usize, wanted: &SlotSet) -> bool {
         wanted.without(&self.machine(host).own_slots()).is_empty()
     }
@@ -195,24 +203,104 @@ fn keys_are_found_once_their_slots_are_on_disk() {
     assert_eq!((arrivals.settle, arrivals.drop), (slots(1, 9), slots(0, 0)));
 }
 
-/// As when it takes slots over itself meanwhile: it does not know yet that these are taken.
+/// As when it takes slots over itself meanwhile: it does not know yet that these are taken. The target may be out of touch
+/// for as long as it likes.
 #[test]
-fn a_target_keeps_what_its_source_claims_once_more_under_a_higher_epoch() {
+fn a_source_that_takes_a_higher_epoch_does_not_claim_what_it_has_granted() {
+    for (away, is_answered) in [(0, true), (0, false), (3_000, true), (3_000, false)] {
+        let mut net = Net::cluster(3, 0);
+        let errand = net.begin();
+        let take = net.grant(&errand);
+        net.cut.extend([(1, 0), (1, 2)]);
+        assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
+        net.outbid(0);
+        net.run(away);
+        net.cut.clear();
+        net.run(1_000);
+        if is_answered {
+            let now = net.now;
+            net.machine(0).handle_taken(now, errand.name);
+            net.perform(0);
+        }
+        net.run(5_000);
+        assert!(net.has(1, &errand.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_answered}");
+        assert!(net.machine(1).take_lost().is_empty());
+        assert_eq!(net.machine(0).take_lost(), errand.slots);
+    }
+}
+
+#[test]
+fn a_source_claims_again_what_its_target_has_refused() {
+    let mut net = Net::cluster(3, 0);
+    let errand = net.begin();
+    net.grant(&errand);
+    net.outbid(0);
+    net.run(1_000);
+    assert_eq!(net.machine(2).unclaimed, errand.slots);
+    let now = net.now;
+    net.machine(0).handle_given_up(now, errand.name, "refused");
+    net.perform(0);
+    net.run(1_000);
+    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+    assert!(net.machine(2).unclaimed.is_empty());
+}
+
+/// Its file says nothing of the grant. The target has served the slots since.
+#[test]
+fn a_target_keeps_what_a_restarted_source_claims_under_a_higher_epoch() {
+    for away in [100, 5_000] {
+        let mut net = Net::cluster(3, 0);
+        let errand = net.begin();
+        let take = net.grant(&errand);
+        net.outbid(0);
+        net.kill(0);
+        assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
+        net.run(away);
+        net.start(0);
+        net.run(8_000);
+        assert!(net.has(1, &errand.slots) && agree(&mut net, &[0, 1, 2]), "{away}");
+        assert!(net.machine(1).take_lost().is_empty());
+    }
+}
+
+/// The source may have served the slots since.
+#[test]
+fn a_target_that_was_out_of_touch_gives_way() {
     let mut net = Net::cluster(3, 0);
     let errand = net.begin();
     let take = net.grant(&errand);
+    net.cut.extend([(1, 0), (1, 2)]);
     assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
+    net.run(3_000);
     let now = net.now;
-    for _ in 0..5 {
-        net.machine(0).raise_epoch(now);
-    }
+    net.machine(0).handle_given_up(now, errand.name, "cancelled");
     net.perform(0);
+    net.cut.clear();
+    net.run(8_000);
+    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+    assert!(net.answer(1, &take).starts_with("NOTTAKEN "));
+}
+
+#[test]
+fn a_source_that_has_given_all_away_may_take_the_place_of_its_target_at_once() {
+    let mut net = Net::cluster(3, 0);
+    let (source, target) = (net.id(0), net.id(1));
+    net.ok(0, &format!("migrateslots slotsrange 0 5460 node {target}"));
+    let name = net.machine(0).next_errand().expect("something to do").name;
+    net.command_of(1, LINK, &format!("receiveslots {name} {source} 0 5460"));
+    let above = net.machine(0).grant(name).unwrap();
+    net.perform(0);
+    net.command_of(1, LINK, &format!("takeslots {name} {above} 0 5460"));
+    net.run(200);
+    assert!(net.machine(0).myself.follows(target));
+    net.ok(0, "failover takeover");
     net.run(1_000);
+    // The target's answer is read late.
     let now = net.now;
-    net.machine(0).handle_taken(now, errand.name);
+    net.machine(0).handle_taken(now, name);
     net.perform(0);
-    net.run(5_000);
-    assert!(net.has(1, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+    net.run(4_000);
+    assert!(net.machine(1).myself.follows(source) && agree(&mut net, &[0, 1, 2]));
 }
 
 #[test]

@@ -61,6 +61,8 @@ impl Marks {
     pub const EXTENSIONS: Marks = Marks(4);
     /// The sender tells its replicas of its moves, and understands those of its primary. Stock knows no such bit.
     pub const MOVES: Marks = Marks(1 << 23);
+    /// The sender has granted slots that it leaves out here, and may claim again. Stock knows no such bit.
+    pub const WITHHOLDS: Marks = Marks(1 << 22);
 
     /// Whether any bit of `other` is set.
     pub fn has(self, other: Marks) -> bool {
