@@ -124,13 +124,12 @@ impl ShortNames {
     /// A short name in lower case as one word; no name holds a zero.
     #[inline]
     fn word_of(name: &[u8]) -> Option<u64> {
-        let mut bytes = [0; SHORT_BYTES_MAX];
         if name.len() > SHORT_BYTES_MAX || name.last().is_none_or(|&byte| byte == 0) {
             return None;
         }
-        bytes.iter_mut().zip(name).for_each(|(to, from)| *to = *from);
-        bytes.make_ascii_lowercase();
-        Some(u64::from_le_bytes(bytes))
+        // In a register: a word that is read from bytes which were just copied waits for them.
+        let lower = name.iter().rev().map(u8::to_ascii_lowercase);
+        Some(lower.fold(0, |word, byte| word << u8::BITS | u64::from(byte)))
     }
 
     #[inline]

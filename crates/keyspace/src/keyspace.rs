@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 use structures::KeyHash;
+use structures::Lines;
 use values::fragment::Position;
 
 /// Bucket chains a walk visits before it lets a shard go.
@@ -61,6 +62,12 @@ impl Keyspace {
     /// Waits for shard `index`. For threads that are not loops, and for an exclusive owner.
     pub fn lock(&self, index: u16) -> MutexGuard<'_, Shard> {
         self.shards[usize::from(index)].0.lock()
+    }
+
+    /// Where the lock of shard `index` lies, and the table behind it.
+    #[inline]
+    pub fn lines_of(&self, index: u16) -> Lines {
+        Lines::two(&raw const self.shards[usize::from(index)])
     }
 
     /// Takes shard `index` if it is free.

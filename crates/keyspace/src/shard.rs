@@ -14,7 +14,7 @@ use base::Millis;
 use base::random::Random;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use structures::{KeyHash, Lines};
+use structures::{Fetched, KeyHash, Lines};
 use structures::{NewValue, ValueMut, ValueRef};
 use values::fragment::{Fragmented, Side};
 use values::{Kind, Object};
@@ -115,11 +115,10 @@ impl Shard {
         self.dbs.next(from)
     }
 
-    /// What a look-up of `hash` will want: its bucket, or (`deep`) the entry that this names.
+    /// What a look-up of `hash` will want next, behind what is `fetched`; and how much is fetched with that.
     #[inline]
-    pub fn lines_of(&self, db: u32, hash: u64, deep: bool) -> Option<Lines> {
-        let table = &self.dbs.get(db)?.table;
-        if deep { table.entry_lines(hash) } else { table.bucket_lines(hash) }
+    pub fn next_lines(&self, db: u32, hash: u64, fetched: Fetched) -> Option<(Lines, Fetched)> {
+        self.dbs.get(db)?.table.next_lines(hash, fetched)
     }
 
     /// The entry of `key`, expired or not. O(1).

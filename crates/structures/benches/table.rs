@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 use std::hint::black_box;
 use std::io::{Write, stdout};
-use structures::{Entry, Lines, NewValue, Table, ValueRef};
+use structures::{Entry, Fetched, NewValue, Table, ValueRef};
 use timing::{Fold, hash, measure, shuffle};
 
 #[global_allocator]
@@ -84,8 +84,10 @@ fn times(count: usize) {
     let windows = || {
         for window in present.chunks(WINDOW) {
             let hashes: Vec<u64> = window.iter().map(|key| hash(key)).collect();
-            hashes.iter().filter_map(|&hash| table.bucket_lines(hash)).for_each(Lines::prefetch);
-            hashes.iter().filter_map(|&hash| table.entry_lines(hash)).for_each(Lines::prefetch);
+            for fetched in [Fetched::Nothing, Fetched::Bucket] {
+                let next = hashes.iter().filter_map(|&hash| table.next_lines(hash, fetched));
+                next.for_each(|(lines, _)| lines.prefetch());
+            }
             for (key, &hash) in window.iter().zip(&hashes) {
                 black_box(table.find(hash, key).map_or(0, last_byte));
             }

@@ -21,7 +21,7 @@
 
 use crate::Mover;
 use crate::entry::{TAG_SHIFT, UNKNOWN_TAG, slot_tag, untagged, with_tag};
-use crate::prefetch::{Lines, prefetch};
+use crate::prefetch::{Fetched, Lines, prefetch};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::ptr;
 
@@ -90,11 +90,21 @@ impl Chain {
         }
     }
 
-    /// The first two lines of the entry that a search for `tag` will look at first: header, key, and what small value
-    /// there is.
+    /// What a search for `tag` will look at behind the bucket: the first two lines of an entry, which hold header, key and
+    /// what small value there is; or else the overflow.
     #[inline]
-    pub(crate) fn lines_of(self, tag: u16) -> Option<Lines> {
-        self.find(tag, |_| true).map(|slot| Lines::new(untagged(read(slot)), 2))
+    pub(crate) fn lines_behind_bucket(self, tag: u16) -> Option<(Lines, Fetched)> {
+        let candidates = bucket_candidates(self.bucket, tag);
+        if candidates == 0 {
+            return Some((Lines::one(self.first().next()?.slots), Fetched::Overflow));
+        }
+        Some(entry_lines(self.first().slot(candidates.trailing_zeros() as usize)))
+    }
+
+    /// The entry that a search for `tag` will look at first, wherever it stands.
+    #[inline]
+    pub(crate) fn lines_behind_overflow(self, tag: u16) -> Option<(Lines, Fetched)> {
+        self.find(tag, |_| true).map(entry_lines)
     }
 
     /// Prefetches every entry.
@@ -297,6 +307,11 @@ impl Node {
         // SAFETY: 1. The node was allocated with this layout, and its link is gone.
         unsafe { dealloc(self.slots.cast(), Node::layout(self.capacity)) }
     }
+}
+
+#[inline]
+fn entry_lines(slot: *mut Word) -> (Lines, Fetched) {
+    (Lines::two(untagged(read(slot))), Fetched::All)
 }
 
 #[inline]

@@ -27,7 +27,7 @@ pub use entry::{Entry, KEY_BYTES_MAX, NewValue, VALUE_BYTES_MAX, ValueMut, Value
 pub use hashing::KeyHash;
 pub use mover::{Hints, Mover};
 pub use paged_set::{Member, PageIter, PageWatch, PagedIter, PagedSet};
-pub use prefetch::Lines;
+pub use prefetch::{Fetched, Lines};
 pub use size_class::size_class;
 pub use sorted::{MemberHash, Sorted, SortedIter};
 pub use table::{Iter, KeyHasher, Table};

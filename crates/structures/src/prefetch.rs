@@ -3,26 +3,43 @@
 /// Bytes of a cache line, and of a bucket.
 pub(crate) const LINE_BYTES: usize = 64;
 
-/// Cache lines that will be wanted soon, by their address alone: what lies there may be gone by then, and is not looked
-/// at. Several are asked for together, since a lock that is let go in between waits for each.
-#[derive(Clone, Copy, Debug)]
-pub struct Lines {
-    first: *const u8,
-    count: usize,
+/// What has been asked for of the lines that a look-up in a table will want. Each is named by the one before it, and should
+/// have arrived before the next is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fetched {
+    /// None of them.
+    Nothing,
+    /// The bucket.
+    Bucket,
+    /// The bucket's overflow, as well.
+    Overflow,
+    /// The entry, if there is one.
+    All,
 }
+
+/// One cache line or two that will be wanted soon, by their address alone: what lies there may be gone by then, and is not
+/// looked at. Several are asked for together: the addresses are translated side by side, and a lock that is taken or let go
+/// in between would wait for each.
+#[derive(Clone, Copy, Debug)]
+pub struct Lines([*const u8; 2]);
 
 impl Lines {
     #[inline]
-    pub(crate) fn new(first: *const u8, count: usize) -> Lines {
-        Lines { first, count }
+    pub(crate) fn one<T>(address: *const T) -> Lines {
+        Lines([address.cast(); 2])
+    }
+
+    /// The line in which `address` lies, and the next.
+    #[inline]
+    pub fn two<T>(address: *const T) -> Lines {
+        let first: *const u8 = address.cast();
+        Lines([first, first.wrapping_add(LINE_BYTES)])
     }
 
     /// Asks the processor for them.
     #[inline]
     pub fn prefetch(self) {
-        for line in 0..self.count {
-            prefetch(self.first.wrapping_add(line * LINE_BYTES));
-        }
+        self.0.into_iter().for_each(prefetch);
     }
 }
 

@@ -20,7 +20,7 @@ pub use scan::Iter;
 use crate::chain::{Chain, SLOTS, Word, tag_of};
 use crate::entry::{Entry, UNKNOWN_TAG, slot_tag, with_tag};
 use crate::linear;
-use crate::prefetch::{LINE_BYTES, Lines};
+use crate::prefetch::{Fetched, LINE_BYTES, Lines};
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error, realloc};
 use std::marker::PhantomData;
 use std::mem;
@@ -196,20 +196,20 @@ impl<B> Table<B> {
         drop(mem::take(self));
     }
 
-    /// What an operation with `hash` looks at first: its bucket.
+    /// What an operation with `hash` looks at next, behind what is `fetched`; and how much is fetched with that. Reads what
+    /// is fetched, which has arrived, one hopes.
     #[inline]
-    pub fn bucket_lines(&self, hash: u64) -> Option<Lines> {
-        let lines = || Lines::new(self.bucket_pointer(self.bucket_of(hash)).cast_const().cast(), 1);
-        (self.buckets != 0).then(lines)
-    }
-
-    /// What it looks at next: the entry with its tag. Reads the bucket, which was fetched before, one hopes.
-    #[inline]
-    pub fn entry_lines(&self, hash: u64) -> Option<Lines> {
+    pub fn next_lines(&self, hash: u64, fetched: Fetched) -> Option<(Lines, Fetched)> {
         if self.buckets == 0 {
             return None;
         }
-        self.chain(self.bucket_of(hash)).lines_of(tag_of(hash))
+        let bucket = self.bucket_of(hash);
+        match fetched {
+            Fetched::Nothing => Some((Lines::one(self.bucket_pointer(bucket)), Fetched::Bucket)),
+            Fetched::Bucket => self.chain(bucket).lines_behind_bucket(tag_of(hash)),
+            Fetched::Overflow => self.chain(bucket).lines_behind_overflow(tag_of(hash)),
+            Fetched::All => None,
+        }
     }
 
     /// The bucket of `hash`; there is at least one.
@@ -239,7 +239,7 @@ impl<B> Table<B> {
         }
         self.chain(self.bucket_of(hash)).find(tag_of(hash), |word| {
             // SAFETY: 1. The chain gives words of entries; `&self` keeps the table as it is.
-            unsafe { Self::key_of(&word) == key }
+            is_same(unsafe { Self::key_of(&word) }, key)
         })
     }
 
@@ -394,6 +394,19 @@ fn free_chunk(chunk: NonNull<Word>, buckets: usize) {
     // SAFETY: 1. The chunk was allocated with this layout (invariant 2), and its buckets are not used
     // again.
     unsafe { dealloc(chunk.as_ptr().cast(), chunk_layout(buckets)) }
+}
+
+/// `one == other`, eight bytes at a time and without a call: the C library of static programs compares byte by byte.
+#[inline]
+fn is_same(one: &[u8], other: &[u8]) -> bool {
+    if one.len() != other.len() {
+        return false;
+    }
+    let (Some(last), Some(other_last)) = (one.last_chunk::<8>(), other.last_chunk()) else {
+        return (0..one.len()).all(|at| one[at] == other[at]);
+    };
+    let (eights, others) = (one.as_chunks::<8>().0, other.as_chunks().0);
+    last == other_last && (0..(one.len() - 1) / 8).all(|at| eights[at] == others[at])
 }
 
 #[cfg(test)]

@@ -1,10 +1,13 @@
 //! A window: requests that are parsed and prefetched together and run in order, those of a loop's ready connections or of a
 //! primary's stream.
 
-use super::{Prepared, Worker, prepare};
+use super::{Prepared, prepare};
 use crate::args::Request;
 use crate::command::CommandTable;
+use keyspace::Keyspace;
 use resp::request::{Arguments, Limits, Parser, Progress};
+use std::cell::Cell;
+use structures::{Fetched, Lines};
 
 /// Requests in one window.
 const WINDOW_MAX: usize = 128;
@@ -14,7 +17,7 @@ const RANGES_KEPT_MAX: usize = 16 * 1024;
 const INLINE_BYTES_KEPT_MAX: usize = 64 * 1024;
 
 /// One request of a window.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct Pending {
     /// Its connection.
     pub slot: usize,
@@ -28,6 +31,26 @@ pub struct Pending {
     pub end: usize,
     /// What it names.
     pub prepared: Prepared,
+    /// The database that its connection was in when it came. Good enough to prefetch by.
+    db: u32,
+    fetched: Cell<Fetched>,
+}
+
+impl Pending {
+    /// What is to be fetched behind what is. A shard that is busy is left alone.
+    #[inline]
+    fn next_lines(&self, fetched: Fetched, keyspace: &Keyspace) -> Option<Lines> {
+        let place = self.prepared.place;
+        let next = keyspace.try_lock(place.shard())?.next_lines(self.db, place.hash, fetched);
+        let (lines, fetched) = next?;
+        self.fetched.set(fetched);
+        Some(lines)
+    }
+}
+
+#[inline]
+fn prefetch<const N: usize>(all: [Option<Lines>; N]) {
+    all.iter().flatten().for_each(|lines| lines.prefetch());
 }
 
 /// Why a window has no more requests.
@@ -80,11 +103,11 @@ impl Window {
         self.pending.len() >= WINDOW_MAX
     }
 
-    /// Takes in the request that `arguments` describe; it began at `start` of `input`.
+    /// Takes in the request that `arguments` describe; it began at `start` of `input`, of a connection that is in database `db`.
     #[inline]
     pub fn push(
         &mut self,
-        slot: usize,
+        (slot, db): (usize, u32),
         arguments: &Arguments,
         input: &[u8],
         start: usize,
@@ -107,16 +130,20 @@ impl Window {
             last.prepared.note_next(&prepared);
         }
         let ranges = (first, self.ranges.len());
-        self.pending.push(Pending { slot, ranges, base, is_inline, end, prepared });
+        let has_key = prepared.key_word > 0;
+        let fetched = Cell::new(if has_key { Fetched::Nothing } else { Fetched::All });
+        self.pending.push(Pending { slot, ranges, base, is_inline, end, prepared, db, fetched });
     }
 
-    /// Takes in what is whole of `input` from `at` on, which moves behind that: for one connection alone.
+    /// Takes in what is whole of `input` from `at` on, which moves behind that: for one connection alone, which is in
+    /// database `db`.
     pub fn fill(
         &mut self,
         (parser, limits): (&mut Parser, &Limits),
         arguments: &mut Arguments,
         input: &[u8],
         at: &mut usize,
+        db: u32,
         table: &CommandTable,
     ) -> Stop {
         while !self.is_full() {
@@ -124,7 +151,7 @@ impl Window {
             match parser.parse(input.get(start..).unwrap_or_default(), limits, arguments) {
                 Ok(Progress::Complete { consumed }) => {
                     *at += consumed;
-                    self.push(0, arguments, input, start, *at, table);
+                    self.push((0, db), arguments, input, start, *at, table);
                 }
                 Ok(Progress::Empty { consumed }) => {
                     *at += consumed;
@@ -137,10 +164,52 @@ impl Window {
         Stop::Full
     }
 
-    /// Prefetches what its requests will look at, for whom all come from one connection that is in database `db`.
-    pub fn prefetch(&self, db: u32, worker: &mut Worker<'_>) {
-        let keyed = self.pending.iter().filter(|pending| pending.prepared.key_word > 0);
-        worker.prefetch(&keyed.map(|pending| (db, pending.prepared.place)));
+    /// To be called before the request at `at` runs: asks the processor for what later ones will look at. Shard, bucket,
+    /// overflow and entry are each named by the one before, and asked for two requests behind it, for two requests at once.
+    #[inline]
+    pub fn prefetch(&self, at: usize, keyspace: &Keyspace) {
+        // One alone has nobody to wait with.
+        if at.is_multiple_of(2) && self.pending.len() > 1 {
+            self.prefetch_pairs(at, keyspace);
+        }
+    }
+
+    fn prefetch_pairs(&self, at: usize, keyspace: &Keyspace) {
+        if at == 0 {
+            // The first ones have had nobody before them.
+            prefetch(self.next_lines::<6>(0, Fetched::Nothing, keyspace));
+            prefetch(self.next_lines::<4>(0, Fetched::Bucket, keyspace));
+            prefetch(self.next_lines::<2>(0, Fetched::Overflow, keyspace));
+        }
+        let buckets = self.next_lines::<2>(at + 6, Fetched::Nothing, keyspace);
+        let entries = self.next_lines::<2>(at + 4, Fetched::Bucket, keyspace);
+        let behind_overflows = self.next_lines::<2>(at + 2, Fetched::Overflow, keyspace);
+        prefetch(buckets);
+        prefetch(entries);
+        prefetch(behind_overflows);
+        for pending in self.pending.iter().skip(at + 8).take(2) {
+            keyspace.lines_of(pending.prepared.place.shard()).prefetch();
+        }
+    }
+
+    /// What is to be fetched next for `N` requests from `first` on, of those that have come as far as `fetched`.
+    #[allow(
+        clippy::inline_always,
+        reason = "it runs for each request: what it gives is to stay in registers"
+    )]
+    #[inline(always)]
+    fn next_lines<const N: usize>(
+        &self,
+        first: usize,
+        fetched: Fetched,
+        keyspace: &Keyspace,
+    ) -> [Option<Lines>; N] {
+        let mut all = [None; N];
+        for (lines, at) in all.iter_mut().zip(first..) {
+            let due = self.pending.get(at).filter(|pending| pending.fetched.get() == fetched);
+            *lines = due.and_then(|pending| pending.next_lines(fetched, keyspace));
+        }
+        all
     }
 
     /// The words of `pending`, whose connection has read `input`.

@@ -8,7 +8,6 @@ use crate::blocking::{DbKey, Waiting};
 use crate::effects::Effects;
 use crate::evict::Evictor;
 use crate::interpreter::Interpreter;
-use crate::keys::Place;
 use crate::node::Node;
 use crate::session::Session;
 use crate::stats::LoopStats;
@@ -17,7 +16,6 @@ use keyspace::{Exclusive, Seat};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use structures::Lines;
 
 /// One thread's way into the engine.
 #[derive(Debug)]
@@ -39,8 +37,6 @@ pub struct Worker<'n> {
     pub(super) own_gates: u32,
     pub(super) now: Millis,
     pub(super) timing: Timing,
-    /// What the window's commands will look at.
-    lines: Vec<Lines>,
     pub(super) clock_us: u64,
     /// A time and the monotonic microseconds at which it was read.
     pub(super) read: (Millis, u64),
@@ -65,7 +61,6 @@ impl<'n> Worker<'n> {
             own_gates: 0,
             now: read.0,
             timing: Timing::default(),
-            lines: Vec::new(),
             clock_us: read.1,
             read,
         })
@@ -151,19 +146,6 @@ impl<'n> Worker<'n> {
         drop(exclusive);
         self.seat.enter();
         result
-    }
-
-    /// Asks the processor for what commands will look at whose keys lie at these places, each in its database: for all
-    /// buckets, then for all entries.
-    #[inline]
-    pub fn prefetch(&mut self, places: &(impl Iterator<Item = (u32, Place)> + Clone)) {
-        for deep in [false, true] {
-            self.lines.extend(places.clone().filter_map(|(db, place)| {
-                let shard = self.node.keyspace.try_lock(place.shard())?;
-                shard.lines_of(db, place.hash, deep)
-            }));
-            self.lines.drain(..).for_each(Lines::prefetch);
-        }
     }
 
     /// Forgets after a panic what is left to be logged.

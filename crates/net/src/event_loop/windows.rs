@@ -37,7 +37,6 @@ impl Running<'_> {
             if self.window.pending.is_empty() {
                 return;
             }
-            self.prefetch();
             self.run_window();
         }
         // The rest waits for the next turn, in which another begins.
@@ -70,8 +69,8 @@ impl Running<'_> {
                 Ok(Progress::Complete { consumed }) => {
                     connection.parsed = start + consumed;
                     let (table, arguments) = (&self.node.table, &self.arguments);
-                    let end = connection.parsed;
-                    self.window.push(slot, arguments, &connection.input, start, end, table);
+                    let (from, end) = ((slot, connection.session.db), connection.parsed);
+                    self.window.push(from, arguments, &connection.input, start, end, table);
                     let last = self.window.pending.last();
                     connection.parse_held = last
                         .and_then(|pending| pending.prepared.command)
@@ -136,21 +135,11 @@ impl Running<'_> {
         self.mark_dirty(slot);
     }
 
-    fn prefetch(&mut self) {
-        if self.window.pending.len() < 2 {
-            return;
-        }
-        self.worker.prefetch(&self.window.pending.iter().filter_map(|pending| {
-            let connection = self.slots[pending.slot].as_ref()?;
-            let has_key = pending.prepared.key_word > 0;
-            has_key.then_some((connection.session.db, pending.prepared.place))
-        }));
-    }
-
     fn run_window(&mut self) {
         self.worker.enter();
         let window = std::mem::take(&mut self.window);
-        for pending in &window.pending {
+        for (at, pending) in window.pending.iter().enumerate() {
+            window.prefetch(at, &self.node.keyspace);
             let Some(connection) = self.slots[pending.slot].as_mut() else { continue };
             // One that was held, if only until now, begins anew behind what has run.
             let is_rewound = connection.parsed < pending.end;

@@ -1,7 +1,7 @@
 //! Tables against `std::collections::HashMap`, SCAN's guarantee, the bound on growth steps, and drops.
 
-use super::{ENTRIES_PER_BUCKET_MAX, Table};
-use crate::{Entry, Lines, Mover, NewValue, ValueRef};
+use super::{ENTRIES_PER_BUCKET_MAX, Table, is_same};
+use crate::{Entry, Fetched, Mover, NewValue, ValueRef};
 use base::Millis;
 use base::random::Random;
 use proptest::prelude::*;
@@ -153,8 +153,12 @@ impl Pair {
         for (&number, &value) in &self.twin {
             let key = number_key(number);
             let hash = (self.hash)(&key);
-            let lines = [self.table.bucket_lines(hash), self.table.entry_lines(hash)];
-            assert_eq!(lines.into_iter().flatten().map(Lines::prefetch).count(), 2);
+            let mut fetched = Fetched::Nothing;
+            while let Some((lines, now)) = self.table.next_lines(hash, fetched) {
+                lines.prefetch();
+                fetched = now;
+            }
+            assert_eq!(fetched, Fetched::All);
             let found = self.table.find(hash, &key).expect("the twin has it");
             assert_eq!((found.key(), number_of(&found.value())), (&key[..], value));
         }
@@ -438,5 +442,21 @@ fn entries_that_share_a_hash_are_visited_together() {
         });
         let expected = keys.iter().filter(|key| poor(key) == hash).cloned().collect();
         assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn keys_are_the_same_unless_a_byte_or_their_length_differs() {
+    for len in 0..40 {
+        let key = vec![b'k'; len];
+        assert!(is_same(&key, &key.clone()));
+        for other in (0..40).filter(|&other| other != len) {
+            assert!(!is_same(&key, &vec![b'k'; other]), "{len} and {other} bytes");
+        }
+        for at in 0..len {
+            let mut other = key.clone();
+            other[at] = b'K';
+            assert!(!is_same(&key, &other), "byte {at} of {len}");
+        }
     }
 }

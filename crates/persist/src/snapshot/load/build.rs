@@ -19,7 +19,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{Builder as Threads, Scope, ScopedJoinHandle};
-use structures::Lines;
+use structures::Fetched;
 
 /// Batches that may wait for one worker.
 const QUEUE_LEN: usize = 4;
@@ -295,8 +295,8 @@ impl<'a> Builder<'a> {
             return;
         }
         let mut shard = shard.lock();
-        let buckets = made.iter().filter_map(|made| shard.lines_of(self.db, made.hash, false));
-        buckets.for_each(Lines::prefetch);
+        let bucket = |made: &Made| shard.next_lines(self.db, made.hash, Fetched::Nothing);
+        made.iter().filter_map(bucket).for_each(|(lines, _)| lines.prefetch());
         for Made { hash, offset, entry } in made.drain(..) {
             self.counts.keys += 1;
             if let Some(old) = shard.insert(self.db, hash, entry) {

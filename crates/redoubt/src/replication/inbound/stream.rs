@@ -96,6 +96,7 @@ impl<'n> Stream<'n> {
                 &mut self.arguments,
                 &self.input,
                 &mut self.at,
+                self.session.as_ref().map_or(0, |session| session.db),
                 &node.table,
             );
             if let Err(fed) = self.run_window(now, &mut done, machine, current) {
@@ -144,10 +145,10 @@ impl<'n> Stream<'n> {
             }
             return Ok(());
         }
-        self.window.prefetch(session.db, &mut self.worker);
         self.worker.enter();
         let mut result = Ok(());
-        for pending in &self.window.pending {
+        for (at, pending) in self.window.pending.iter().enumerate() {
+            self.window.prefetch(at, &self.worker.node().keyspace);
             let request = self.window.request(pending, &self.input);
             if is_getack(request) {
                 machine.applied(self.worker.node().log.end());
