@@ -57,8 +57,11 @@ pub fn look_for_better(node: &Node, alone: &Exclusive<'_>) {
 /// of their own, which nobody can continue without a full sync.
 pub fn accept(node: &Node, alone: &Exclusive<'_>) {
     tracing::warn!("The data are taken as they are");
-    let fresh = RunId::generate(&mut Random::from_system());
-    node.replication.state().history = History::new(fresh);
+    let [unknown, fresh] = [(); 2].map(|()| RunId::generate(&mut Random::from_system()));
+    // One that continues no other would be taken to have lost its data.
+    let mut history = History::new(unknown);
+    history.shift(node.log.end(), fresh);
+    node.replication.state().history = history;
     node.end_failure(alone);
     if node.settings.appendonly.get() {
         // The file has nothing of what was half done.

@@ -8,9 +8,12 @@
 //! +OK redoubt-group-id G redoubt-node-id N redoubt-epoch E
 //! ```
 //!
+//! One whose history began with nothing, as it does at a start without data, adds `redoubt-from-scratch yes`.
+//!
 //! Epochs count the primaries of a group, so they compare only within one group.
 
 use crate::encode::{command, integer};
+use crate::history::History;
 use crate::stream_sum::{self, StreamSum};
 use base::{NodeId, RunId};
 
@@ -34,11 +37,14 @@ pub struct PeerIdentity {
     pub node: Option<NodeId>,
     /// The newest epoch the peer knows.
     pub epoch: Option<u64>,
+    /// The peer has begun its history without data: it continues no other.
+    pub is_from_scratch: bool,
 }
 
 const GROUP: &str = "redoubt-group-id";
 const NODE: &str = "redoubt-node-id";
 const EPOCH: &str = "redoubt-epoch";
+const FROM_SCRATCH: &str = "redoubt-from-scratch";
 
 impl Identity {
     /// Appends the REPLCONF that tells this identity, and the sums of the stream that is held.
@@ -54,9 +60,11 @@ impl Identity {
         command(&words, out);
     }
 
-    /// The answer to such a REPLCONF, without its `+` and line end.
-    pub fn answer(&self) -> String {
-        format!("OK {GROUP} {} {NODE} {} {EPOCH} {}", self.group, self.node, self.epoch)
+    /// The answer to such a REPLCONF, without its `+` and line end. `led` is the history of a node that is a primary.
+    pub fn answer(&self, led: Option<&History>) -> String {
+        let told = format!("OK {GROUP} {} {NODE} {} {EPOCH} {}", self.group, self.node, self.epoch);
+        let is_from_scratch = led.is_some_and(|history| history.second_offset.is_none());
+        if is_from_scratch { format!("{told} {FROM_SCRATCH} yes") } else { told }
     }
 
     /// The identity of this node once its data is that of `peer`: it belongs to that one's group.
@@ -96,6 +104,7 @@ impl PeerIdentity {
                 let epoch = integer(value).and_then(|epoch| u64::try_from(epoch).ok());
                 self.epoch = epoch.or(self.epoch);
             }
+            FROM_SCRATCH => self.is_from_scratch = value == b"yes",
             _ => {}
         }
     }
@@ -122,9 +131,20 @@ mod tests {
         let (group, node) =
             (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
         let identity = Identity { group, node, epoch: 7 };
-        let line = format!("+{}", identity.answer());
-        let peer = PeerIdentity::parse_answer(line.as_bytes()).unwrap();
-        assert_eq!(peer, PeerIdentity { group: Some(group), node: Some(node), epoch: Some(7) });
+        let (first, mut promoted) = (History::new(group), History::new(group));
+        promoted.shift(base::Offset(5), node);
+        for (led, is_from_scratch) in
+            [(None, false), (Some(&promoted), false), (Some(&first), true)]
+        {
+            let line = format!("+{}", identity.answer(led));
+            let told = PeerIdentity {
+                group: Some(group),
+                node: Some(node),
+                epoch: Some(7),
+                is_from_scratch,
+            };
+            assert_eq!(PeerIdentity::parse_answer(line.as_bytes()), Some(told));
+        }
         let rows: &[(&str, Option<u64>)] = &[
             ("+OK", None),
             ("+OK ", None),
@@ -153,7 +173,7 @@ mod tests {
             (None, Some(4), false),
         ];
         for &(group, epoch, expected) in rows {
-            let peer = PeerIdentity { group, node: None, epoch };
+            let peer = PeerIdentity { group, epoch, ..PeerIdentity::default() };
             assert_eq!(ours.is_newer_than(&peer), expected, "{peer:?}");
         }
     }
@@ -162,7 +182,9 @@ mod tests {
     fn a_node_belongs_to_the_group_whose_data_it_has() {
         let (a, b) = (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
         let ours = Identity { group: a, node: a, epoch: 5 };
-        let peer = |group| Some(PeerIdentity { group, node: Some(b), epoch: Some(3) });
+        let peer = |group| {
+            Some(PeerIdentity { group, node: Some(b), epoch: Some(3), is_from_scratch: false })
+        };
         assert_eq!(ours.joined(peer(Some(b))), Identity { group: b, node: a, epoch: 3 });
         for same in [None, peer(None), peer(Some(a))] {
             assert_eq!(ours.joined(same), ours);

@@ -392,7 +392,7 @@ fn a_successor_has_begun_an_epoch_of_its_own() {
     driven.look();
     driven.machine.handle_connected(driven.now);
     driven.hear("+PONG\r\n");
-    driven.hear(&format!("+OK\r\n{ACCEPTED}+{}\r\n", identity('a', 5).answer()));
+    driven.hear(&format!("+OK\r\n{ACCEPTED}+{}\r\n", identity('a', 5).answer(None)));
     let did = driven.hear(&format!("+CONTINUE {}\r\n", "1".repeat(40)));
     assert!(did.others.contains(&replica::Action::Persist { epoch: 6 }), "{did:?}");
 }
@@ -546,6 +546,34 @@ fn a_primary_that_comes_back_with_less_does_not_empty_its_replicas() {
             let did = driven.hear(&format!("{hello}+FULLRESYNC {REPLID} 1000\r\n$3\r\n"));
             assert!(is_refused(&did), "{before} {after} {did:?}");
         }
+    }
+}
+
+#[test]
+fn a_new_primary_that_has_lost_its_data_does_not_empty_who_has_yet_to_reach_it() {
+    let (scratch, other) = (" redoubt-from-scratch yes", &*"e".repeat(40));
+    let whole = Some(Resume { replid: id(REPLID), applied: Offset(10) });
+    for (resume, group, more, replid, offset, refused) in [
+        (whole, 'a', scratch, other, 0, true),
+        (whole, 'a', scratch, other, 1_000, true),
+        // It was promoted without the last of what we hold.
+        (whole, 'a', "", other, 9, false),
+        // It is the first primary of the group, and its backlog is too short, or our data are damaged.
+        (whole, 'a', scratch, REPLID, 1_000, false),
+        (None, 'a', scratch, REPLID, 1_000, false),
+        (whole, 'b', scratch, other, 0, false),
+    ] {
+        let settings = ReplicaSettings { identity: Some(identity('a', 1)), ..settings() };
+        let mut driven = Driven::following(settings, resume);
+        driven.machine.set_holds_data(true);
+        let group = group.to_string().repeat(40);
+        let told = format!("+OK redoubt-group-id {group} redoubt-epoch 2{more}\r\n");
+        let did = driven.hear(&format!(
+            "+PONG\r\n+OK\r\n{ACCEPTED}{told}+FULLRESYNC {replid} {offset}\r\n$3\r\n"
+        ));
+        let is_refused =
+            did.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
+        assert_eq!(is_refused, refused, "{told} {offset}");
     }
 }
 
@@ -718,7 +746,7 @@ fn tells_its_identity_to_those_who_ask() {
     let node = "7".repeat(40);
     let answer = served.replconf(&["redoubt-node-id", &node, "redoubt-epoch", "2"], 0);
     let expected = format!(
-        "OK redoubt-group-id {} redoubt-node-id {} redoubt-epoch 3",
+        "OK redoubt-group-id {} redoubt-node-id {} redoubt-epoch 3 redoubt-from-scratch yes",
         "a".repeat(40),
         "9".repeat(40)
     );

@@ -362,10 +362,12 @@ impl Sentinel {
             return;
         }
         let unfinished = others.iter().any(|&id| self.is_unfinished(id));
-        if unfinished && now.since(failover.step_since) <= timeout {
+        // Nobody finishes with one that is down, and it can be replaced only once it has the group's name.
+        let waits = unfinished && self.at(promoted).down_since.is_none();
+        if waits && now.since(failover.step_since) <= timeout {
             return;
         }
-        if unfinished {
+        if waits {
             self.event(Level::Warning, "+failover-end-for-timeout", primary);
             for &id in others.iter().filter(|&&id| self.is_unmoved(id)).collect::<Vec<_>>() {
                 if self.send_follow(id, Some(&address)) {

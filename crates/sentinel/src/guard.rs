@@ -6,7 +6,8 @@
 //! after [`JUDGE_WAIT_MS`]: it counts as subjectively down, and quorum, election and promotion take
 //! their usual way, if a healthy replica that may be promoted does not follow its history and has **both** a
 //! higher offset and more keys. Servers that tell their epochs are compared by these and the offset
-//! alone. The guard is on for every server, stock ones too, because it acts only when that replica
+//! alone; one whose history began with nothing, and that nobody follows yet, has less than any replica with keys.
+//! The guard is on for every server, stock ones too, because it acts only when that replica
 //! has something to save; a primary that reloaded its data has as many keys and keeps its office.
 //!
 //! A sentinel that has just started judges as well, if the servers tell their epochs: the primary may have been
@@ -17,7 +18,7 @@
 //! is in the server, which asks the sentinels before it serves; this is the second line.
 
 use crate::group::{Group, Reboot};
-use crate::instance::InstanceId;
+use crate::instance::{Instance, InstanceId};
 use crate::machine::Sentinel;
 use base::Millis;
 
@@ -31,7 +32,7 @@ impl Sentinel {
     pub(crate) fn judge_reboot(&mut self, name: &str, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
         let Some(reboot) = group.reboot else { return };
-        let richer = group.replicas.values().any(|&id| self.holds_more(group.primary, id));
+        let richer = group.replicas.values().any(|&id| self.holds_more(group, id));
         let verdict = match reboot {
             Reboot::Judging(since) => {
                 let waited = now.since(since);
@@ -65,18 +66,25 @@ impl Sentinel {
         !group.replicas.is_empty() && replicas.all(|replica| replica.down_since.is_some())
     }
 
-    fn holds_more(&self, primary: InstanceId, id: InstanceId) -> bool {
-        let (primary, replica) = (self.at(primary), self.at(id));
+    fn holds_more(&self, group: &Group, id: InstanceId) -> bool {
+        let (primary, replica) = (self.at(group.primary), self.at(id));
         // A link to the process that has gone may look open for long.
-        let is_in_step = replica.replids.first() == primary.replids.first();
+        let is_in_step = |other: &Instance| other.replids.first() == primary.replids.first();
+        // It has kept the epoch in which it was promoted, and nothing else; what it counts was written since.
+        let has_lost_all = primary.replids.len() == 1
+            && primary.kin.is_some()
+            && primary.kin == replica.kin
+            && replica.keys > 0
+            && !group.replicas.values().any(|&other| is_in_step(self.at(other)));
         replica.replica().is_some_and(|facts| {
+            let is_further = replica.epoch >= primary.epoch
+                && facts.offset > primary.stream_offset
+                && (replica.keys > primary.keys || replica.epoch.is_some());
             replica.down_since.is_none()
                 && facts.priority != 0
-                && !(facts.link_up && is_in_step)
+                && !(facts.link_up && is_in_step(replica))
                 && !self.never_synced(id)
-                && replica.epoch >= primary.epoch
-                && facts.offset > primary.stream_offset
-                && (replica.keys > primary.keys || replica.epoch.is_some())
+                && (is_further || has_lost_all)
         })
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod answers;
 mod tests;
 
 use crate::action::Reply;
+use crate::failover::NO_REPLICA_RETRY_MS;
 use answers::{Holding, Row, View, address_of, field, rows};
 use base::{HostPort, Millis, Offset, RunId};
 use std::collections::{BTreeMap, VecDeque};
@@ -28,9 +29,12 @@ pub const ANSWER_MAX: Millis = Millis(300);
 const SILENCE_MAX: Millis = Millis(3_000);
 /// Between two rounds of questions.
 const ROUND_PAUSE: Millis = Millis(50);
-/// So much of the time between two rounds counts. When a clock jumps, or the host was asleep, nobody had as long to answer or
-/// to elect somebody as it shows.
-const ROUND_MAX: Millis = Millis(5_000);
+/// So much of the time between two steps counts, of which a question takes twice [`ANSWER_MAX`] at most. When a clock jumps, or
+/// the host was asleep, nobody had as long to answer or to elect somebody as it shows.
+const STEP_MAX: Millis = Millis(700);
+/// How much longer sentinels are given that are enough to elect somebody, and want to: time for two more tries. A replica that
+/// they find unfit, since it has long been without its primary, they take once they have seen that this server holds less.
+const ELECTION_MAX: Millis = Millis(3 * NO_REPLICA_RETRY_MS);
 /// Between two lines in the log while a fuller peer keeps this server away.
 const SAY_EVERY: Millis = Millis(5_000);
 
@@ -97,8 +101,8 @@ enum Round {
     /// What to start as, and what the log is to say of it.
     Settled(Verdict, Option<String>),
     /// This peer holds more, and may be promoted. The sentinels, whose configuration is of this
-    /// epoch, are given so long to do it.
-    Fuller { peer: HostPort, epoch: u64, patience: Millis },
+    /// epoch, are given so long to do it; and longer if enough of them take this server for dead.
+    Fuller { peer: HostPort, epoch: u64, patience: Millis, is_missed: bool },
     /// Somebody does not answer.
     Silence,
     /// Sentinels may be electing another primary.
@@ -122,6 +126,8 @@ struct Away {
     since: BTreeMap<HostPort, Millis>,
     epoch: u64,
     patience: Millis,
+    /// Enough sentinels for an election have taken this server for dead.
+    was_missed: bool,
     said: Millis,
 }
 
@@ -136,7 +142,7 @@ pub struct Start {
     /// The addresses that were looked up in this round, and whether they are our own.
     own: BTreeMap<HostPort, bool>,
     next_round: Millis,
-    last_round: Millis,
+    last_step: Millis,
     /// How long the rounds have gone on.
     waited: Millis,
     /// Since when somebody has not answered.
@@ -157,7 +163,7 @@ impl Start {
             answers: BTreeMap::new(),
             own: BTreeMap::new(),
             next_round: Millis(0),
-            last_round: Millis(0),
+            last_step: Millis(0),
             waited: Millis(0),
             silent_since: None,
             away: None,
@@ -168,6 +174,8 @@ impl Start {
 
     /// What to do now. The same again until that is done.
     pub fn next(&mut self, now: Millis) -> Step {
+        self.waited = self.waited + now.since(self.last_step).min(STEP_MAX);
+        self.last_step = now;
         if self.verdict.is_none() && now >= self.next_round {
             let round = match self.conclude() {
                 Ok(round) | Err(Stop::Over(round)) => round,
@@ -176,8 +184,6 @@ impl Start {
             self.answers.clear();
             self.own.clear();
             self.next_round = now + ROUND_PAUSE;
-            self.waited = self.waited + now.since(self.last_round).min(ROUND_MAX);
-            self.last_round = now;
             self.verdict = self.decide(self.waited, round);
         }
         if let Some(text) = self.warnings.pop_front() {
@@ -251,7 +257,7 @@ impl Start {
                 })
         };
         let can_be_replaced = peers.iter().any(|(_, held)| held.as_ref().is_some_and(can_replace));
-        match self.weigh(&best, &peers) {
+        match self.weigh(&best, &peers, is_missed) {
             Round::Settled(..) if is_missed && can_be_replaced => Ok(Round::Missed),
             round => Ok(round),
         }
@@ -288,12 +294,12 @@ impl Start {
     }
 
     /// Decides for a server that the sentinels name as primary, the best view of them being `named`.
-    fn weigh(&self, named: &View, peers: &[(HostPort, Option<Holding>)]) -> Round {
+    fn weigh(&self, named: &View, peers: &[(HostPort, Option<Holding>)], is_missed: bool) -> Round {
         let heard = || peers.iter().filter_map(|(peer, held)| Some((peer, held.as_ref()?)));
         let mut fuller = heard().filter(|(_, held)| self.is_less_than(held));
         if let Some((peer, _)) = fuller.clone().find(|(_, held)| held.priority != 0) {
             let (peer, epoch, patience) = (peer.clone(), named.epoch, named.patience);
-            return Round::Fuller { peer, epoch, patience };
+            return Round::Fuller { peer, epoch, patience, is_missed };
         }
         if peers.iter().any(|(_, held)| held.is_none()) {
             return Round::Silence;
@@ -333,9 +339,9 @@ impl Start {
                 self.warnings.extend(warning);
                 return Some(verdict);
             }
-            Round::Fuller { peer, epoch, patience } => {
+            Round::Fuller { peer, epoch, patience, is_missed } => {
                 self.silent_since = None;
-                return self.stay_away(now, &peer, epoch, patience);
+                return self.stay_away(now, &peer, epoch, patience, is_missed);
             }
             Round::Silence | Round::Missed => Verdict::Primary,
             Round::Unasked => Verdict::AsConfigured,
@@ -362,16 +368,19 @@ impl Start {
         peer: &HostPort,
         epoch: u64,
         patience: Millis,
+        is_missed: bool,
     ) -> Option<Verdict> {
         let last = self.away.take();
         let said = last.as_ref().map(|away| away.said);
+        let was_missed = is_missed || last.as_ref().is_some_and(|away| away.was_missed);
+        let limit = if was_missed { patience + ELECTION_MAX } else { patience };
         // Another configuration is a sign that the sentinels are at work.
         let mut since =
             last.filter(|away| away.epoch == epoch).map_or_else(BTreeMap::new, |away| away.since);
-        if now.since(*since.entry(peer.clone()).or_insert(now)) >= patience {
+        if now.since(*since.entry(peer.clone()).or_insert(now)) >= limit {
             self.warnings.push_back(format!(
                 "{peer} holds more than this node's snapshot, but the sentinels have not elected \
-                 another primary for {patience} ms: serving without what it holds"
+                 another primary for {limit} ms: serving without what it holds"
             ));
             return Some(Verdict::Primary);
         }
@@ -383,7 +392,7 @@ impl Start {
             ));
         }
         let said = said.filter(|_| !is_due).unwrap_or(now);
-        self.away = Some(Away { since, epoch, patience, said });
+        self.away = Some(Away { since, epoch, patience, was_missed, said });
         None
     }
 

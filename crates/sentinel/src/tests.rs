@@ -326,6 +326,21 @@ fn a_failover_ends_for_timeout_when_a_replica_never_finishes() {
 }
 
 #[test]
+fn a_primary_that_dies_before_its_replicas_have_moved_is_replaced_without_that_timeout() {
+    let mut net = settled(8, 3, 2);
+    net.servers.values_mut().for_each(|server| server.sync_ms = 60_000);
+    net.kill(1);
+    assert!(net.run_until(10_000, |net| net.count("+slave-reconf-inprog") == 1));
+    let promoted = if net.servers[&2].follows.is_none() { 2 } else { 3 };
+    let leader = (0..3).find(|&index| net.nodes[index].machine.failover_in_progress("g")).unwrap();
+    // The one that is left needs the leader's vote.
+    net.kill_sentinel((leader + 1) % 3);
+    net.kill(promoted);
+    assert!(net.run_until(5_000, |net| net.primary_seen_by(leader) == 5 - promoted));
+    assert_eq!(net.count("+failover-end-for-timeout"), 0);
+}
+
+#[test]
 fn an_old_primary_that_comes_back_becomes_a_replica() {
     let mut net = settled(9, 3, 2);
     net.kill(1);

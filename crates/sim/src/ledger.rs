@@ -206,8 +206,11 @@ impl Ledger {
         self.last_told[sentinel] = 0;
     }
 
+    /// A full sync has left nothing of a node's keys. Before anybody has died they were the first of an empty group.
     pub(crate) fn note_emptied(&mut self, node: usize) {
-        self.emptied = Some(node);
+        if !self.deaths.is_empty() {
+            self.emptied = Some(node);
+        }
     }
 
     pub(crate) fn note_event(&mut self, name: &'static str) {

@@ -171,17 +171,24 @@ impl World {
     }
 }
 
-/// The epoch in a sentinel's answer to MASTER or MASTERS, and the primary that it names.
+/// The epoch in a sentinel's answer to MASTER or MASTERS, and the primary that it names. Nothing of a stock one that still
+/// names the primary which it has replaced.
 fn named(reply: &Reply) -> Option<(u64, usize)> {
-    let fields = match reply {
-        Reply::Map(fields) => fields,
-        Reply::Array(items) => return items.first().and_then(named),
+    let fields: Vec<(&Reply, &Reply)> = match reply {
+        Reply::Map(fields) => fields.iter().map(|(name, value)| (name, value)).collect(),
+        Reply::Array(words) if words.first()?.as_text().is_some() => {
+            words.as_chunks().0.iter().map(|[name, value]| (name, value)).collect()
+        }
+        Reply::Array(rows) => return named(rows.first()?),
         _ => return None,
     };
     let field = |name: &str| {
         let found = fields.iter().find(|(key, _)| key.as_text() == Some(name));
         found.and_then(|(_, value)| value.as_text())
     };
+    if matches!(field("failover-state"), Some("reconf_slaves" | "update_config")) {
+        return None;
+    }
     let epoch = field("config-epoch")?.parse().ok()?;
     Some((epoch, host_of(field("ip")?)?))
 }

@@ -58,7 +58,9 @@ fn replconf(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     replica.options.extend(options);
     if asks_identity {
-        cx.reply.simple(cx.node.identity().answer());
+        let history = cx.node.replication.state().history;
+        let led = (!cx.node.replication.is_replica()).then_some(&history);
+        cx.reply.simple(cx.node.identity().answer(led));
     } else {
         cx.reply.ok();
     }

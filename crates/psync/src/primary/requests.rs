@@ -91,7 +91,9 @@ impl Primary {
             }
         }
         match &self.settings.identity {
-            Some(identity) if asked_identity => ReplconfAnswer::Status(identity.answer()),
+            Some(identity) if asked_identity => {
+                ReplconfAnswer::Status(identity.answer((!self.chained).then_some(&self.history)))
+            }
             _ => ReplconfAnswer::Status("OK".to_owned()),
         }
     }

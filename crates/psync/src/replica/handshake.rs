@@ -242,27 +242,39 @@ impl Replica {
         self.begin_full_sync(now, FullSync { replid, offset, peer })
     }
 
-    /// Why the data of a primary that tells this of itself, up to `offset`, should not replace ours.
-    pub(super) fn doubt(&self, peer: &PeerIdentity, offset: Offset) -> Option<Fault> {
+    /// Why the data of a primary that tells this of itself, up to `offset` of the history `replid`, should not replace ours.
+    pub(super) fn doubt(
+        &self,
+        peer: &PeerIdentity,
+        replid: RunId,
+        offset: Offset,
+    ) -> Option<Fault> {
+        // In a group offsets go on counting, whatever the history is called. What another has not had that was promoted since
+        // is lost all the same.
+        let held = self.resume.map_or(Offset(0), |resume| resume.applied);
+        // One that is written to may have outgrown us since it was refused, and lacks what it lacked.
+        let is_less = offset < held || self.refused_since.is_some();
+        let poorer = Fault::PoorerPrimary { ours: held, theirs: offset };
         if let Some(known) = self.followed {
             if known.is_replaced_by(peer) {
                 return Some(Fault::ReplacedPrimary);
             }
-            // In a group offsets go on counting, whatever the history is called. What another has not had that was
-            // promoted since is lost all the same.
-            let held = self.resume.map_or(Offset(0), |resume| resume.applied);
             let is_same = known.group.is_some() && known.group == peer.group;
-            // One that is written to may have outgrown us since it was refused, and lacks what it lacked.
-            let is_less = offset < held || self.refused_since.is_some();
             if is_same && peer.epoch <= known.epoch && is_less {
-                return Some(Fault::PoorerPrimary { ours: held, theirs: offset });
+                return Some(poorer);
             }
         }
         if self.is_meant {
             return None;
         }
-        let ours = self.settings.identity.filter(|ours| ours.is_newer_than(peer))?;
-        Some(Fault::OlderPrimary { ours: ours.epoch, theirs: peer.epoch.unwrap_or(0) })
+        let ours = self.settings.identity?;
+        if ours.is_newer_than(peer) {
+            return Some(Fault::OlderPrimary { ours: ours.epoch, theirs: peer.epoch.unwrap_or(0) });
+        }
+        // It has lost all its data, whatever its epoch is, and however much was written to it since. Data of ours that
+        // belong to no history, since they are damaged, say nothing against it.
+        let is_another = self.resume.is_some_and(|resume| resume.replid != replid);
+        (peer.group == Some(ours.group) && peer.is_from_scratch && is_another).then_some(poorer)
     }
 
     fn take_continue(&mut self, now: Millis, id: Option<&[u8]>, line: &[u8]) -> Result<(), Fault> {

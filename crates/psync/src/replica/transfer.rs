@@ -13,7 +13,7 @@ impl Replica {
         let FullSync { replid, offset, peer } = sync;
         self.notice(format!("Full resync from master: {replid}:{offset}"));
         if self.holds_data
-            && let Some(fault) = peer.and_then(|peer| self.doubt(&peer, offset))
+            && let Some(fault) = peer.and_then(|peer| self.doubt(&peer, replid, offset))
         {
             if now.since(*self.refused_since.get_or_insert(now)) < REFUSAL_MAX {
                 return Err(fault);

@@ -225,12 +225,17 @@ fn take_up(
 ) -> Result<(), String> {
     let node = &running.node;
     let follows = primary.is_some() || cluster.as_ref().is_some_and(cluster::Prepared::follows);
-    if !follows && found.head().is_restored {
+    let is_restored = !follows && found.head().is_restored;
+    if is_restored {
         // Replicas and sentinels know by that that what they have, however much it is, is to be replaced.
         identity.epoch += 1;
         identity.save().map_err(|error| format!("cannot keep the node's id: {error}"))?;
     }
     let tail = found.load(node, follows)?;
+    if is_restored {
+        // It continues a history even if its file names none: one that does not is taken to have lost its data.
+        node.replication.state().link.ever_synced = true;
+    }
     // The file first: nothing is in the log yet that it would not get.
     append_only::start(node, tail)?;
     let handle = replication::start(Arc::clone(node), identity);

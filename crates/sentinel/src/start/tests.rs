@@ -235,7 +235,9 @@ fn a_primary_that_is_taken_for_dead_waits_for_what_comes_of_it() {
         let begins = Step::Begin(Verdict::Primary);
         assert_eq!(step(BEGIN) != begins, waits, "{views:?}");
         // But not for ever: they may have nobody to elect.
-        assert_eq!(step(BEGIN + SILENCE_MAX), begins, "{views:?}");
+        let last =
+            (500..=SILENCE_MAX.0).step_by(500).map(|waited| step(BEGIN + Millis(waited))).last();
+        assert_eq!(last, Some(begins), "{views:?}");
     }
 }
 
@@ -309,7 +311,8 @@ fn a_primary_yields_only_to_those_who_hold_more() {
 
 #[test]
 fn a_server_waits_for_an_election_as_long_as_one_may_take() {
-    let fuller = |epoch| Round::Fuller { peer: peer(2), epoch, patience: PATIENCE };
+    let fuller =
+        |epoch| Round::Fuller { peer: peer(2), epoch, patience: PATIENCE, is_missed: false };
     let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
     for (now, round, expected) in [
         (0, fuller(1), None),
@@ -326,8 +329,25 @@ fn a_server_waits_for_an_election_as_long_as_one_may_take() {
 }
 
 #[test]
+fn sentinels_that_want_to_elect_somebody_are_given_longer() {
+    let fuller =
+        |is_missed| Round::Fuller { peer: peer(2), epoch: 1, patience: PATIENCE, is_missed };
+    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+    for (now, is_missed, expected) in [
+        (0, false, None),
+        (500, true, None),
+        // One whose clock has jumped takes nobody for dead for a while.
+        (15_699, false, None),
+        (15_700, true, Some(Verdict::Primary)),
+    ] {
+        assert_eq!(start.decide(Millis(now), fuller(is_missed)), expected, "{now}");
+    }
+}
+
+#[test]
 fn one_that_is_heard_of_late_is_waited_for_as_long() {
-    let fuller = |port| Round::Fuller { peer: peer(port), epoch: 1, patience: PATIENCE };
+    let fuller =
+        |port| Round::Fuller { peer: peer(port), epoch: 1, patience: PATIENCE, is_missed: false };
     let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
     for (now, port, expected) in [
         (0, 2, None),
@@ -345,12 +365,22 @@ fn who_was_seen_to_hold_more_is_waited_for_although_it_is_silent() {
     let patience = Millis(10_000);
     let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
     for (now, round, expected) in [
-        (0, Round::Fuller { peer: peer(2), epoch: 1, patience }, None),
+        (0, Round::Fuller { peer: peer(2), epoch: 1, patience, is_missed: false }, None),
         (1_000, Round::Silence, None),
         (10_999, Round::Silence, None),
         (11_000, Round::Silence, Some(Verdict::Primary)),
     ] {
         assert_eq!(start.decide(Millis(now), round), expected, "{now}");
+    }
+}
+
+#[test]
+fn jumps_of_the_clock_are_no_time_in_which_others_could_have_answered() {
+    let mut start = Start::new(Head::default(), (RunId::zero(), 0), None);
+    let views = || [(); 3].map(|()| Some(named(OWN, 1)));
+    let mut answer = |question: &Question| of_group(question, views(), &|_| None);
+    for now in [0, 60_000, 120_000, 180_000] {
+        assert!(matches!(go_on(&mut start, Millis(now), &mut answer), Step::Wait(_)), "{now}");
     }
 }
 

@@ -38,6 +38,8 @@ pub struct Server {
     pub replid: RunId,
     /// The history before, and the first offset at which that is another's.
     pub second: Option<(RunId, u64)>,
+    /// The group and the epoch that it tells, as a server of Redoubt does.
+    pub identity: Option<(RunId, u64)>,
     /// How long a synchronisation with a new primary takes.
     pub sync_ms: u64,
     /// It knows FAILOVER.
@@ -465,6 +467,9 @@ impl Net {
             "master_replid:{}\r\nmaster_repl_offset:{}\r\ndb0:keys={},expires=0\r\n",
             server.replid, server.offset, server.keys
         );
+        if let Some((group, epoch)) = server.identity {
+            let _ = write!(text, "redoubt_group_id:{group}\r\nredoubt_epoch:{epoch}\r\n");
+        }
         if let Some((replid, offset)) = server.second {
             let _ = write!(text, "master_replid2:{replid}\r\nsecond_repl_offset:{offset}\r\n");
         }
@@ -509,6 +514,7 @@ fn server(random: &mut Random, replid: RunId, follows: Option<u16>) -> Server {
         link_down_for: 1,
         replid,
         second: None,
+        identity: None,
         sync_ms: 0,
         hands_over: true,
         announces: None,

@@ -192,3 +192,20 @@ fn replicas_that_take_a_dead_primary_for_alive_or_have_long_missed_it_can_replac
         assert!(net.run_until(20_000, |net| net.moved_from(1)), "seed {seed}");
     }
 }
+
+#[test]
+fn a_primary_that_has_begun_with_nothing_is_poorer_whatever_its_epoch_and_offset() {
+    // One that continues a history was given a backup.
+    for (continues, is_replaced) in [(false, true), (true, false)] {
+        let mut net = settled(150, 3, 2);
+        let [group, replid, before] = [(); 3].map(|()| RunId::generate(&mut net.random));
+        net.servers.values_mut().for_each(|server| server.identity = Some((group, 1)));
+        net.run(2_000);
+        net.kill(1);
+        net.restart(1);
+        let back = net.servers.get_mut(&1).unwrap();
+        (back.identity, back.replid, back.offset) = (Some((group, 2)), replid, 9_999);
+        back.second = continues.then_some((before, 1));
+        assert_eq!(net.run_until(20_000, |net| net.moved_from(1)), is_replaced);
+    }
+}
