@@ -8,6 +8,7 @@ use crate::store::{Store, Within};
 use crate::trial::Trial;
 use crate::{NO_BACKUP, Scratch, restore, time};
 use base::Millis;
+use keyspace::first_stage;
 use std::collections::BTreeMap;
 
 /// One backup, and what of it is taken.
@@ -72,13 +73,14 @@ pub(crate) fn restore(
         let within = Within::new(store, shard);
         let scratch = Scratch::new(&std::env::temp_dir())?;
         let restored = restore::restore(&within, backup, parts, &scratch.0);
-        restored.map_err(|error| error.to_string())?;
+        let fields = restored.map_err(|error| error.to_string())?;
         let mut trial = Trial::start(&scratch.0)?;
         // Nothing is removed before there is something to put in its place.
         if std::mem::take(&mut empties) {
             servers.empty()?;
         }
-        count += servers.fill(&mut trial, take.as_ref())?;
+        count +=
+            servers.fill(&mut trial, take.as_ref(), first_stage(fields.has_cluster_databases))?;
         end = end.max(parts.last().map_or(backup.snapshot.time, |part| part.time));
     }
     Ok(format!("{} took {count} keys, as they were at {}\n", servers.names(), time(end)))

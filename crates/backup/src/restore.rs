@@ -55,13 +55,13 @@ pub(crate) fn choose(backups: &[Backup], until: Millis) -> Option<(&Backup, &[Pa
     chosen
 }
 
-/// Writes the files into `folder`.
+/// Writes the files into `folder`. Gives what the snapshot says of itself.
 pub(crate) fn restore(
     store: &dyn Store,
     backup: &Backup,
     parts: &[Part],
     folder: &Path,
-) -> Result<(), RestoreError> {
+) -> Result<Fields, RestoreError> {
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
     let files = |error: &dyn std::fmt::Display| {
         RestoreError::Files(folder.display().to_string(), io::Error::other(error.to_string()))
@@ -89,7 +89,8 @@ pub(crate) fn restore(
         file.write_all(&bytes).map_err(|error| files(&error))?;
     }
     file.sync_all().map_err(|error| files(&error))?;
-    directory.write_manifest(&manifest).map_err(|error| files(&error))
+    directory.write_manifest(&manifest).map_err(|error| files(&error))?;
+    Ok(fields)
 }
 
 fn copy_snapshot(store: &dyn Store, backup: &Backup, to: &Path) -> Result<(), RestoreError> {

@@ -92,12 +92,17 @@ impl Servers {
 
     /// Writes what `trial` holds, in place of keys and libraries with the same names. Gives the number of keys.
     ///
-    /// Of a cluster's shard it is `part`. Keys that come with slots stand in another database there until the slots have
-    /// come, too.
+    /// Of a cluster's shard it is `part`. Keys that come with slots stand in the databases from `first_stage` on there, until
+    /// the slots have come, too.
     ///
     /// # Errors
     /// One line about who does not take what.
-    pub(crate) fn fill(&mut self, trial: &mut Trial, part: Option<&Take>) -> Result<usize, String> {
+    pub(crate) fn fill(
+        &mut self,
+        trial: &mut Trial,
+        part: Option<&Take>,
+        first_stage: u32,
+    ) -> Result<usize, String> {
         let only_absent = part.is_some_and(|part| part.only_absent);
         if !only_absent {
             let functions = trial.functions()?;
@@ -105,7 +110,7 @@ impl Servers {
         }
         let mut count = 0;
         trial.scan(|trial, db, mut keys| {
-            let db = if part.is_some() { 0 } else { db };
+            let db = db.checked_sub(first_stage).filter(|_| part.is_some()).unwrap_or(db);
             if db != self.db {
                 self.select(db)?;
             }

@@ -42,6 +42,8 @@ impl Trial {
         let mut command = Command::new(program);
         command.args(["server", "--port", "0", "--unixsocket", SOCKET, "--unixsocketperm", "600"]);
         command.args(["--appendonly", "yes", "--save", "", "--enable-debug-command", "local"]);
+        // Nobody knows how many the servers had. One that holds no key costs nothing.
+        command.args(["--databases", &i32::MAX.to_string()]);
         // A damaged end is damage here.
         command.args(["--aof-load-truncated", "no", "--dir", "."]).current_dir(folder);
         let errors = output.try_clone().map_err(|error| error.to_string())?;

@@ -13,7 +13,9 @@ impl Cluster {
     pub(crate) fn line(&self, node: &Node, now: Millis, asker: Option<&Client>) -> String {
         let (is_me, is_for_file) = (node.id == self.myself.id, asker.is_none());
         let ip = asker.map_or(&*node.address.ip, |asker| node.ip_for(asker.comes_by_ipv6()));
-        let mut line = format!("{} {}", node.id, place(ip, &node.address));
+        let announced = node.client_ports[usize::from(self.settings.is_encrypted)];
+        let port = if is_for_file || announced == 0 { node.address.port } else { announced };
+        let mut line = format!("{} {ip}:{port}@{}", node.id, node.address.bus_port);
         if !node.host_name.is_empty() {
             line.extend([",", &node.host_name]);
         }
@@ -76,6 +78,11 @@ impl Cluster {
                 fields.push(format!("{name}={ip}"));
             }
         }
+        for (name, port) in ["client-tcp-port", "client-tls-port"].iter().zip(node.client_ports) {
+            if port != 0 {
+                fields.push(format!("{name}={port}"));
+            }
+        }
         if node.host_name.is_empty() && !fields.is_empty() {
             line.push(',');
         }
@@ -86,10 +93,10 @@ impl Cluster {
 
     /// The line of a node that is being met.
     pub(crate) fn stranger_line(&self, now: Millis, id: NodeId, stranger: &Stranger) -> String {
-        let (at, since) =
-            (place(&stranger.address.ip, &stranger.address), self.unix(now, stranger.since));
+        let Address { ip, port, bus_port, .. } = &stranger.address;
+        let since = self.unix(now, stranger.since);
         let link = if stranger.link.is_some() { "connected" } else { "disconnected" };
-        format!("{id} {at} handshake - {since} 0 0 {link}")
+        format!("{id} {ip}:{port}@{bus_port} handshake - {since} 0 0 {link}")
     }
 
     /// A node as the log names it: by its id, and the name by which people know it.
@@ -114,9 +121,4 @@ impl Cluster {
         let primary = node.primary().and_then(|id| self.node(id));
         primary.map_or(node.id, |primary| primary.shard.unwrap_or(primary.id))
     }
-}
-
-/// `<ip>:<port>@<bus port>`.
-fn place(ip: &str, at: &Address) -> String {
-    format!("{ip}:{}@{}", at.port, at.bus_port)
 }

@@ -93,12 +93,18 @@ impl Cluster {
             EndpointKind::HostName => node.host_name.clone(),
             EndpointKind::Unknown => String::new(),
         };
-        let (port, tls_port) = self.ports(node);
+        let (port, tls_port) = self.client_ports(node);
         Endpoint { host, port, tls_port }
     }
 
+    /// The ports of a node as clients are told them.
+    pub(crate) fn client_ports(&self, node: &Node) -> (u16, u16) {
+        let ([plain, encrypted], own) = (node.client_ports, self.ports(node));
+        (if plain == 0 { own.0 } else { plain }, if encrypted == 0 { own.1 } else { encrypted })
+    }
+
     /// The port of a node for clients without TLS, and that for those with it; 0 if there is none.
-    pub(crate) fn ports(&self, node: &Node) -> (u16, u16) {
+    fn ports(&self, node: &Node) -> (u16, u16) {
         let (first, other) = (node.address.port, node.address.other_port);
         if self.settings.is_encrypted { (other, first) } else { (first, other) }
     }

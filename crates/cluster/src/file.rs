@@ -202,6 +202,8 @@ fn place(node: &mut Node, word: &str) -> Result<(), String> {
             Some(("shard-id", id)) => node.shard = NodeId::parse(id.as_bytes()),
             Some(("client-ipv4", ip)) => ip.clone_into(&mut node.client_ips[0]),
             Some(("client-ipv6", ip)) => ip.clone_into(&mut node.client_ips[1]),
+            Some(("client-tcp-port", port)) => node.client_ports[0] = port.parse().unwrap_or(0),
+            Some(("client-tls-port", port)) => node.client_ports[1] = port.parse().unwrap_or(0),
             Some(("nodename", name)) => name.clone_into(&mut node.human_name),
             Some(("tls-port" | "tcp-port", port)) => {
                 node.address.other_port = port.parse().unwrap_or(0);

@@ -47,6 +47,7 @@ impl Cluster {
             finds_down: !self.standing.is_up(),
             marks: Marks::EXTENSIONS
                 | Marks::MOVES
+                | Marks::DATABASES.when(self.settings.has_databases)
                 | Marks::PAUSED.when(self.stands_still())
                 | Marks::WITHHOLDS.when(!withheld.is_empty()),
         }
@@ -98,6 +99,7 @@ impl Cluster {
     fn extensions(&self) -> Vec<Extension> {
         let (host, human) = (&self.myself.host_name, &self.myself.human_name);
         let [ipv4, ipv6] = &self.myself.client_ips;
+        let [port, tls_port] = self.myself.client_ports;
         let told = |text: &String, kind: fn(String) -> Extension| {
             (!text.is_empty()).then(|| kind(text.clone()))
         };
@@ -106,6 +108,8 @@ impl Cluster {
             told(human, Extension::HumanName),
             told(ipv4, Extension::ClientIpv4),
             told(ipv6, Extension::ClientIpv6),
+            (port != 0).then_some(Extension::ClientPort(port)),
+            (tls_port != 0).then_some(Extension::ClientTlsPort(tls_port)),
         ];
         let shard = Extension::Shard(self.shard_of(&self.myself));
         names.into_iter().flatten().chain([shard]).collect()
@@ -123,7 +127,9 @@ impl Cluster {
     /// What a node is told of others: some by chance, and all that do not answer.
     fn gossip(&mut self, now: Millis, to: Option<NodeId>) -> Vec<Gossip> {
         let known = self.peers.len() + 1;
-        let wanted = (known / 10).max(GOSSIP_MIN).min(known.saturating_sub(2));
+        let wanted = (known * self.settings.gossip_percent / 100)
+            .max(GOSSIP_MIN)
+            .min(known.saturating_sub(2));
         let is_worth_it = |peer: &&Node| {
             let is_there = peer.outbound.is_some() || !peer.slots.is_empty();
             Some(peer.id) != to && !peer.is_lost() && is_there
@@ -273,12 +279,13 @@ impl Cluster {
     pub(crate) fn hear_extensions(&mut self, now: Millis, sender: NodeId, told: Vec<Extension>) {
         let Some(peer) = self.peers.get_mut(&sender) else { return };
         let said = |peer: &Node| {
-            (peer.host_name.clone(), peer.human_name.clone(), peer.client_ips.clone(), peer.shard)
+            let for_clients = (peer.client_ips.clone(), peer.client_ports);
+            (peer.host_name.clone(), peer.human_name.clone(), for_clients, peer.shard)
         };
         let before = said(peer);
         // Who does not tell a name has none.
         peer.host_name = String::new();
-        peer.client_ips = Default::default();
+        (peer.client_ips, peer.client_ports) = Default::default();
         let mut forgotten = Vec::new();
         for extension in told {
             match extension {
@@ -288,6 +295,8 @@ impl Cluster {
                 Extension::Forgotten { id, seconds } => forgotten.push((id, seconds)),
                 Extension::ClientIpv4(ip) => peer.client_ips[0] = ip,
                 Extension::ClientIpv6(ip) => peer.client_ips[1] = ip,
+                Extension::ClientPort(port) => peer.client_ports[0] = port,
+                Extension::ClientTlsPort(port) => peer.client_ports[1] = port,
                 Extension::Moves(_) | Extension::Unknown(_) => {}
             }
         }

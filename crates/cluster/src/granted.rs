@@ -9,20 +9,9 @@ use crate::machine::Cluster;
 use crate::moves::Move;
 use crate::node::Node;
 use crate::slots::SlotSet;
-use crate::transfers::{Phase, Transfer};
+use crate::transfers::{Phase, Taken, Transfer};
 use crate::wire::{Header, Marks};
-use base::{Millis, NodeId, RunId};
-
-/// Slots that this node has taken over by the transfer of that name, until the source has shown that it knows.
-#[derive(Clone, Debug)]
-pub(crate) struct Taken {
-    pub(crate) name: RunId,
-    pub(crate) source: NodeId,
-    pub(crate) slots: SlotSet,
-    pub(crate) at: Millis,
-    /// This node has been out of touch since: it may have been replaced, and the source may have served the slots.
-    pub(crate) has_lapsed: bool,
-}
+use base::{Millis, NodeId};
 
 impl Cluster {
     /// The slots that this node has granted, and that their target may have claimed under `epoch` or a lower one.

@@ -139,6 +139,16 @@ impl Cluster {
     /// A greeting of somebody unknown: who wants to be taken in, or is to be.
     fn hear_unknown(&mut self, now: Millis, link: LinkId, header: &Header, kind: Greeting) {
         let Some(Link { end, is_inbound, .. }) = self.links.get(&link) else { return };
+        // Where there is one database, the second holds keys that come with slots.
+        let differs = header.marks.has(Marks::DATABASES) != self.settings.has_databases;
+        if differs && header.marks.has(Marks::MOVES) {
+            let text = format!(
+                "Node {} cannot be in this cluster: cluster-databases is 1 at one of the two, and more at the other",
+                header.sender
+            );
+            self.log(Level::Warning, text);
+            return self.close(link);
+        }
         match *end {
             End::Stranger(name) => self.make_acquainted(now, link, name, header),
             End::Node(expected) if !is_inbound => {

@@ -261,6 +261,7 @@ impl Cluster {
         self.myself.host_name.clone_from(&announced.host_name);
         self.myself.human_name.clone_from(&announced.human_name);
         self.myself.client_ips.clone_from(&announced.client_ips);
+        self.myself.client_ports = announced.client_ports;
         self.myself.no_failover = self.settings.no_failover;
         if self.myself.address != address {
             self.myself.address = address;

@@ -44,6 +44,8 @@ pub struct Node {
     pub human_name: String,
     /// The addresses that clients are told who come by IPv4, and by IPv6, if they are not the one of the bus.
     pub client_ips: [String; 2],
+    /// The ports that clients are told who come without TLS, and with it; 0 for those that other nodes use.
+    pub client_ports: [u16; 2],
     /// The id of its shard, if it says one.
     pub shard: Option<NodeId>,
     /// The epoch of its slots.
@@ -97,6 +99,7 @@ impl Node {
             host_name: String::new(),
             human_name: String::new(),
             client_ips: Default::default(),
+            client_ports: [0; 2],
             shard: None,
             epoch: 0,
             slots: SlotSet::default(),

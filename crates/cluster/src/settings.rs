@@ -34,6 +34,8 @@ pub struct Announced {
     pub human_name: String,
     /// The addresses for clients who come by IPv4, and by IPv6.
     pub client_ips: [String; 2],
+    /// The ports for clients without TLS, and with it, if they are not those that other nodes use.
+    pub client_ports: [u16; 2],
 }
 
 /// The settings.
@@ -64,6 +66,10 @@ pub struct Settings {
     pub link_bytes_max: usize,
     /// How many transfers of slots are remembered.
     pub transfers_known_max: usize,
+    /// Of how many in a hundred of the other nodes a greeting tells.
+    pub gossip_percent: usize,
+    /// Clients can choose among several databases.
+    pub has_databases: bool,
     /// What clients are told as the endpoint of a node.
     pub endpoint: EndpointKind,
     /// The bus is encrypted: the first port that nodes tell is that for encrypted connections, too.
@@ -89,6 +95,8 @@ impl Default for Settings {
             needs_all_slots: true,
             link_bytes_max: 0,
             transfers_known_max: 1_000,
+            gossip_percent: 10,
+            has_databases: false,
             endpoint: EndpointKind::Ip,
             is_encrypted: false,
             follows_encrypted: false,

@@ -19,7 +19,6 @@
 //! | the target, behind it | its successor claims if it knows of the grant; else it refuses when it is asked, as the target does when it is back without the slots |
 
 use crate::action::Level;
-use crate::granted::Taken;
 use crate::machine::{Cluster, Unsaved};
 use crate::node::Node;
 use crate::slots::SlotSet;
@@ -129,6 +128,17 @@ pub(crate) struct Transfers {
     grants: VecDeque<(SlotSet, u64)>,
     /// What this node has taken over, until the source has said so.
     pub(crate) unconfirmed: Vec<Taken>,
+}
+
+/// Slots that this node has taken over by the transfer of that name, until the source has shown that it knows.
+#[derive(Clone, Debug)]
+pub(crate) struct Taken {
+    pub(crate) name: RunId,
+    pub(crate) source: NodeId,
+    pub(crate) slots: SlotSet,
+    pub(crate) at: Millis,
+    /// This node has been out of touch since: it may have been replaced, and the source may have served the slots.
+    pub(crate) has_lapsed: bool,
 }
 
 impl Transfers {

@@ -340,8 +340,8 @@ impl Effects {
     }
 
     /// Keys of a slot that has come are where clients find them from now on.
-    pub(crate) fn brought(&mut self, node: &Node, db: u32, key: &[u8]) {
-        self.push(db, &[b"MOVE", key, b"0"]);
+    pub(crate) fn brought(&mut self, node: &Node, (from, to): (u32, u32), key: &[u8]) {
+        self.push(from, &[b"MOVE", key, itoa::Buffer::new().format(to).as_bytes()]);
         if node.notes.wanted() & notes::CHANGES != 0 {
             self.changed_cached(node, key.into(), 0);
         }

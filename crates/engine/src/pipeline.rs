@@ -1,7 +1,7 @@
 //! The pipeline: lookup, gates, key routing, locks, handler, effects, unlock.
 //!
 //! A [`Worker`] is one thread's way into the engine. Its loop prepares requests in windows
-//! ([`prepare`]: syntax, slot and hash only), prefetches, then executes them in order between
+//! ([`prepare`]: syntax, slot and hash only), then executes them in order, prefetching ahead, between
 //! `enter` and `leave`. Everything about the session is read when a command runs, so that SELECT or
 //! AUTH in the middle of a pipeline acts on what follows.
 

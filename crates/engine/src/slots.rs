@@ -15,7 +15,7 @@ mod usage;
 
 pub use parcels::{Parcel, Parcels};
 pub(crate) use program::{Reach, told_to_program};
-pub use stage::STAGE;
+pub use stage::KeysOfSlot;
 pub use usage::{Usage, Usages};
 
 use crate::args::Request;
@@ -205,6 +205,16 @@ pub(crate) fn all_named<'a>(case: &Case<'a>) -> impl Iterator<Item = (&'a [u8], 
         command.into_iter().flat_map(move |command| named(command, request))
     });
     named(command, request).chain(queued)
+}
+
+/// Whether a command, or one of the transaction that it runs, may reach keys of another database than its client's.
+pub(crate) fn crosses_databases(case: &Case<'_>) -> bool {
+    let Case { node, session, command, .. } = *case;
+    let names_database = |command: &Registered| command.flags.has(Flag::NamesDatabase);
+    let queue = session.queue.iter().filter(|_| command.flags.has(Flag::RunsQueued));
+    let queued = queue.flat_map(|queue| &queue.requests);
+    let mut queued = queued.filter_map(|owned| node.table.resolve(owned.request()));
+    node.has_cluster_databases() && (names_database(command) || queued.any(names_database))
 }
 
 fn slots_of<'a>(case: &Case<'a>) -> impl Iterator<Item = u16> + use<'a> {

@@ -25,7 +25,7 @@ pub use keyspace::Keyspace;
 pub use lockset::LockSet;
 pub use relocate::Unmoved;
 pub use shard::{Change, Ended, Shard};
-pub use slot::{SHARD_COUNT, SLOT_COUNT, Slot};
+pub use slot::{SHARD_COUNT, SLOT_COUNT, Slot, first_stage};
 pub use walk::{Record, Recorder, Step, Visitor, WALKS_MAX, Walk};
 pub use watch::WatchFlag;
 

@@ -8,6 +8,12 @@ pub const SLOT_COUNT: u16 = 16384;
 /// How many shards there are. A power of two that divides the slot count.
 pub const SHARD_COUNT: u16 = 1024;
 
+/// The first of the databases in which keys stand that have come with slots of another node, where clients of the cluster have
+/// several databases, or one.
+pub const fn first_stage(has_databases: bool) -> u32 {
+    if has_databases { 1 << 30 } else { 1 }
+}
+
 /// A hash slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u16);

@@ -1,8 +1,8 @@
 //! Loops: sockets in, requests to the engine, replies out.
 //!
 //! One loop per core, each with its own connections, over epoll or `io_uring`. A turn has four phases: read every
-//! ready socket; parse their complete requests into windows, with hash and shard worked out and
-//! bucket and entry prefetched; execute each window in order; write once per connection. A loop never
+//! ready socket; parse their complete requests into windows, with hash and shard worked out;
+//! execute each window in order, prefetching for the requests ahead; write once per connection. A loop never
 //! sleeps but in its driver. `unsafe` is in that of `io_uring` (`driver/ring.rs`), `slice.rs` and
 //! `filter.rs` alone.
 

@@ -56,6 +56,8 @@ pub struct Cut {
     stream_db: u32,
     created: Millis,
     is_aof_base: bool,
+    /// It is of a node of a cluster with several databases.
+    has_cluster_databases: bool,
     module_data: Arc<[ModuleData]>,
     functions: Arc<Libraries>,
     counts: Vec<(u32, u64, u64)>,
@@ -97,6 +99,7 @@ impl Cut {
             stream_db: node.replication.stream_db(),
             created: base::clock::unix(),
             is_aof_base: false,
+            has_cluster_databases: node.has_cluster_databases(),
             module_data,
             functions: node.functions.libraries(),
             counts: counts(&node.keyspace),
@@ -233,7 +236,11 @@ impl Cut {
                 offset: self.offset,
             }),
             aof_base: self.is_aof_base,
-        })
+        })?;
+        if self.has_cluster_databases {
+            writer.aux(rdb::CLUSTER_DATABASES, rdb::StringRef::Int(1))?;
+        }
+        Ok(())
     }
 
     /// Writes what modules keep in front of the keys, or behind them.

@@ -25,8 +25,8 @@ pub mod stream;
 pub use file::{SaveError, save_to_file, temporary_name, write_and_sync};
 pub use format::{Attributes, Dialect};
 pub use load::{
-    Fields, HashField, Item, LoadError, LoadedKey, LoadedNode, LoadedValue, Loader, MemberExpiry,
-    ModuleData, Piece, RawKeys,
+    CLUSTER_DATABASES, Fields, HashField, Item, LoadError, LoadedKey, LoadedNode, LoadedValue,
+    Loader, MemberExpiry, ModuleData, Piece, RawKeys,
 };
 pub use payload::{RestoreError, restore};
 pub use save::{

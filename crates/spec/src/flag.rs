@@ -79,6 +79,8 @@ pub enum Flag {
     CallsFunction,
     /// Waits for others, but not in a script: it may be called there.
     WaitsOutsideScripts,
+    /// Names a database other than its connection's.
+    NamesDatabase,
     /// Takes constant time, though stock does not call it fast.
     Quick,
 }
@@ -144,6 +146,7 @@ impl Flag {
             | Flag::BringsScript
             | Flag::CallsFunction
             | Flag::WaitsOutsideScripts
+            | Flag::NamesDatabase
             | Flag::Quick => return None,
         })
     }

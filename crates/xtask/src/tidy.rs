@@ -1,13 +1,14 @@
 //! `cargo xtask tidy`: the rules of the tree that no compiler checks.
 //!
 //! Arrows between crates (`layers.toml`), circles within them, lengths of files and functions, the paragraph at the head of
-//! every file, words that may not stay, and rustfmt's opinion. Each check is one verdict with all of
+//! every file, words that may not stay, settings that nobody reads, and rustfmt's opinion. Each check is one verdict with all of
 //! its findings, so that one run shows everything there is to do.
 
 mod circles;
 mod dependencies;
 mod layers;
 mod length;
+mod settings;
 mod words;
 
 use crate::failure::{Failure, Outcome};
@@ -40,6 +41,7 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
     verdicts.findings("tidy: file heads", &words::heads(&files));
     verdicts.findings("tidy: words", &words::check(&files));
     verdicts.findings("tidy: unsafe", &words::unsafe_code(&files));
+    verdicts.findings("tidy: settings", &settings::check(&files));
     verdicts.findings("tidy: dependencies", &dependencies::check()?);
     for warning in length::warnings(&files) {
         println!("  long: {warning}");

@@ -25,7 +25,7 @@ pub(super) fn summary(manager: &mut Manager, cluster: &mut Cluster) -> Result<()
     let mut keys_in_all = 0;
     for &place in &primaries {
         let node = &mut cluster[place];
-        let keys = manager.ask(node, &["DBSIZE"])?.as_integer().unwrap_or(0);
+        let keys = node.count_all_keys().map_err(|refusal| manager.refused(node, &refusal))?;
         let id = node.member.id.get(..ID_SHOWN).unwrap_or(&node.member.id);
         let (slots, replicas) = (node.member.slots.len(), node.replicas);
         let line =

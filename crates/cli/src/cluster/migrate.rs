@@ -19,6 +19,28 @@ pub(super) fn keys(
     one: Move,
     progress: &mut Progress,
 ) -> Result<(), Ended> {
+    let source = &mut cluster[one.from];
+    for db in source.databases().map_err(|refusal| manager.refused(source, &refusal))? {
+        select(manager, cluster, one, db)?;
+        keys_of_database(manager, cluster, one, progress)?;
+    }
+    select(manager, cluster, one, 0)
+}
+
+/// What both ends of a move are asked from here on concerns database `db`.
+fn select(manager: &mut Manager, cluster: &mut Cluster, one: Move, db: u32) -> Result<(), Ended> {
+    [one.from, one.to].into_iter().try_for_each(|place| {
+        let node = &mut cluster[place];
+        node.select(db).map_err(|refusal| manager.refused(node, &refusal))
+    })
+}
+
+fn keys_of_database(
+    manager: &mut Manager,
+    cluster: &mut Cluster,
+    one: Move,
+    progress: &mut Progress,
+) -> Result<(), Ended> {
     // With none at a time the slot would leave its keys behind, which the source then deletes.
     let count = manager.wishes.keys_at_once.max(1).to_string();
     let slot = one.slot.to_string();
@@ -72,8 +94,8 @@ fn some(
 
 fn request(manager: &Manager, to: &Node, keys: &[&[u8]], replaces: bool) -> Vec<Vec<u8>> {
     let timeout_ms = manager.wishes.timeout_ms.to_string();
-    let (host, port) = (to.host_for_others(), to.port().to_string());
-    let mut words = vec!["MIGRATE", &host, &port, "", "0", &timeout_ms];
+    let (host, port, db) = (to.host_for_others(), to.port().to_string(), to.db().to_string());
+    let mut words = vec!["MIGRATE", &host, &port, "", &db, &timeout_ms];
     if replaces {
         words.push("REPLACE");
     }

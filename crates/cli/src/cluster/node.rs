@@ -25,6 +25,10 @@ pub(super) struct Node {
     /// How many replicas it has.
     pub(super) replicas: usize,
     client: Client,
+    /// Whether it has several databases, once that was wanted.
+    has_databases: Option<bool>,
+    /// The one that the connection is in.
+    db: u32,
 }
 
 /// The address, as lines that scripts read have it.
@@ -36,7 +40,15 @@ impl fmt::Display for Node {
 
 impl Node {
     pub(super) fn new(host: &str, port: u16, client: Client) -> Node {
-        Node { host: host.to_owned(), port, member: Member::default(), replicas: 0, client }
+        Node {
+            host: host.to_owned(),
+            port,
+            member: Member::default(),
+            replicas: 0,
+            client,
+            has_databases: None,
+            db: 0,
+        }
     }
 
     /// Sends a request and waits for its reply.
@@ -93,8 +105,51 @@ impl Node {
         self.port
     }
 
+    pub(super) fn db(&self) -> u32 {
+        self.db
+    }
+
     pub(super) fn is_replica(&self) -> bool {
         self.member.is_replica()
+    }
+
+    /// The databases in which it may have keys.
+    pub(super) fn databases(&mut self) -> Result<Vec<u32>, Refusal> {
+        // CONFIG may be forbidden, and Redis has no such setting.
+        if self.has_databases.is_none() {
+            self.has_databases = Some(match self.select(1) {
+                Err(Refusal::Reply(_)) => false,
+                chosen => chosen.and_then(|()| self.select(0)).map(|()| true)?,
+            });
+        }
+        if self.has_databases == Some(false) {
+            return Ok(vec![0]);
+        }
+        let told = self.ask(&["INFO", "keyspace"])?;
+        let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
+        Ok(told.as_text().unwrap_or_default().lines().filter_map(number).collect())
+    }
+
+    /// What is asked from here on concerns database `db`.
+    pub(super) fn select(&mut self, db: u32) -> Result<(), Refusal> {
+        if self.db != db {
+            self.ask(&["SELECT", &db.to_string()])?;
+            self.db = db;
+        }
+        Ok(())
+    }
+
+    /// The sums over its databases of the numbers that `requests` are answered with.
+    fn sums(&mut self, requests: &[Vec<String>]) -> Result<Vec<i64>, Refusal> {
+        let mut sums = vec![0; requests.len()];
+        for db in self.databases()? {
+            self.select(db)?;
+            for (sum, reply) in sums.iter_mut().zip(self.ask_all(requests)?) {
+                *sum += checked(reply)?.as_integer().unwrap_or(0);
+            }
+        }
+        self.select(0)?;
+        Ok(sums)
     }
 
     /// How many keys it has in each of `slots`.
@@ -102,9 +157,12 @@ impl Node {
         let request = |slot: &u16| {
             ["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()].map(str::to_owned).to_vec()
         };
-        let requests: Vec<Vec<String>> = slots.iter().map(request).collect();
-        let replies = self.ask_all(&requests)?;
-        replies.into_iter().map(|reply| Ok(checked(reply)?.as_integer().unwrap_or(0))).collect()
+        self.sums(&slots.iter().map(request).collect::<Vec<_>>())
+    }
+
+    /// How many keys it has.
+    pub(super) fn count_all_keys(&mut self) -> Result<i64, Refusal> {
+        Ok(self.sums(&[vec!["DBSIZE".to_owned()]])?.iter().sum())
     }
 
     /// What `check` shows of it, each line after `indent`.

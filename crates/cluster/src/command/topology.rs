@@ -80,7 +80,7 @@ impl Cluster {
             (false, false) if offset == 0 => "loading",
             _ => "online",
         };
-        let (plain, encrypted) = self.ports(node);
+        let (plain, encrypted) = self.client_ports(node);
         let mut fields = vec![(bulk("id"), bulk(node.id))];
         for (name, port) in [("port", plain), ("tls-port", encrypted)] {
             if port != 0 {
@@ -102,9 +102,10 @@ impl Cluster {
 
     /// The port of a node for clients like this one, if there is one.
     fn port_for(&self, node: &Node, asker: &Client) -> u16 {
-        let is_first = asker.is_encrypted == self.settings.is_encrypted;
-        let other = node.address.other_port;
-        if is_first || other == 0 { node.address.port } else { other }
+        let (plain, encrypted) = self.client_ports(node);
+        let (wanted, other) =
+            if asker.is_encrypted { (encrypted, plain) } else { (plain, encrypted) };
+        if wanted == 0 { other } else { wanted }
     }
 
     /// How far a node's data go, as others are told it.

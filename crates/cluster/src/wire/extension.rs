@@ -34,6 +34,10 @@ pub enum Extension {
     ClientIpv4(String),
     /// The sender's IPv6 address for clients.
     ClientIpv6(String),
+    /// The sender's port for clients without TLS.
+    ClientPort(u16),
+    /// The sender's port for clients with TLS.
+    ClientTlsPort(u16),
     /// The slots of the sender that are on their way. Nodes of other makes are not told it.
     Moves(Vec<(u16, Move)>),
     /// One of a type that this node does not know.
@@ -62,6 +66,8 @@ impl Extension {
             3 => Extension::Shard(data.id()?),
             4 => Extension::ClientIpv4(data.name()),
             5 => Extension::ClientIpv6(data.name()),
+            6 => Extension::ClientPort(data.u16()?),
+            7 => Extension::ClientTlsPort(data.u16()?),
             MOVES => Extension::Moves(read_moves(data)),
             _ => Extension::Unknown(kind),
         })
@@ -77,6 +83,8 @@ impl Extension {
             Extension::Shard(id) => (3, id.as_str().into()),
             Extension::ClientIpv4(ip) => (4, terminated(ip)),
             Extension::ClientIpv6(ip) => (5, terminated(ip)),
+            Extension::ClientPort(port) => (6, port.to_be_bytes().into()),
+            Extension::ClientTlsPort(port) => (7, port.to_be_bytes().into()),
             Extension::Moves(moves) => (MOVES, moves.iter().flat_map(written).collect()),
             Extension::Unknown(kind) => (*kind, Vec::new()),
         };

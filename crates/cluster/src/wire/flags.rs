@@ -63,6 +63,8 @@ impl Marks {
     pub const MOVES: Marks = Marks(1 << 23);
     /// The sender has granted slots that it leaves out here, and may claim again. Stock knows no such bit.
     pub const WITHHOLDS: Marks = Marks(1 << 22);
+    /// The sender has several databases. Stock knows no such bit.
+    pub const DATABASES: Marks = Marks(1 << 21);
 
     /// Whether any bit of `other` is set.
     pub fn has(self, other: Marks) -> bool {

@@ -434,6 +434,7 @@ fn a_cluster_has_one_database_and_roles_of_its_own() {
                 "copy {here}1 {here}2 db 1",
                 "-ERR Copying to another database is not allowed in cluster mode\r\n",
             ),
+            ("copy {here}1 {here}2 db 16", "-ERR DB index is out of range\r\n"),
             ("sort {here}1 by x", "*0\r\n"),
             ("replicaof 127.0.0.1 1", "-ERR REPLICAOF not allowed in cluster mode.\r\n"),
             (

@@ -95,10 +95,10 @@ fn slot_stats(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 /// Those of `slots` that this node or its primary owns.
 fn counted(cx: &Context<'_>, slots: impl Iterator<Item = u16>) -> Vec<Stat> {
-    let (routes, keyspace) = (cx.node.slots.routes(), &cx.node.keyspace);
+    let routes = cx.node.slots.routes();
     let stat = |slot: u16| {
         let (keys, usage) = (Slot(slot), cx.node.slots.usages.of(slot));
-        let keys = keyspace.lock(keys.shard()).count_in_slot(0, keys) as u64;
+        let keys = cx.node.keys_of_slot(keys).found as u64;
         (slot, [keys, usage.micros, usage.bytes_in, usage.bytes_out])
     };
     slots.filter(|&slot| routes.is_ours(slot)).map(stat).collect()

@@ -134,7 +134,7 @@ pub(super) const TAKESLOTS: Command = asked(CommandSpec {
 fn receive(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let reply = answer(cx, args)?;
     if let (Value::Simple(_), Some(name)) = (&reply, RunId::parse(args.bytes()?)) {
-        cx.session.begin_import(name);
+        cx.node.begin_import(cx.session, name);
     }
     cx.reply.value(&reply);
     Ok(())

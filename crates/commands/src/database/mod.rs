@@ -6,7 +6,7 @@ mod select;
 mod swapdb;
 
 pub(crate) use flush::drop_data;
-pub(crate) use select::{db_index, refuse_in_cluster};
+pub(crate) use select::{db_index, refuse_with_one_database};
 
 use engine::Command;
 

@@ -11,7 +11,7 @@ pub const SELECT: Command = Command {
         since: "1.0.0",
         group: Group::Connection,
         summary: "Chooses the database of this connection.",
-        flags: &[Flag::Loading, Flag::Stale, Flag::Fast],
+        flags: &[Flag::Loading, Flag::Stale, Flag::Fast, Flag::NamesDatabase],
         args: &[Arg::integer("index")],
         reply: &[ReplyShape::Status("OK")],
         ..CommandSpec::EMPTY
@@ -36,12 +36,17 @@ pub(crate) fn db_index(cx: &Context<'_>, word: &[u8]) -> Result<u32, CommandErro
     existing(cx, number)
 }
 
-/// Refuses what a cluster does not have, whose nodes have one database.
-pub(crate) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
+/// Refuses what no cluster has.
+pub(super) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
     if cx.node.slots.is_on() {
         return Err(CommandError::Text(format!("ERR {what} is not allowed in cluster mode")));
     }
     Ok(())
+}
+
+/// Refuses what a cluster does not have whose nodes have one database.
+pub(crate) fn refuse_with_one_database(cx: &Context<'_>, what: &str) -> CommandResult {
+    if cx.node.databases() > 1 { Ok(()) } else { refuse_in_cluster(cx, what) }
 }
 
 /// Database `number`, which must be there.
@@ -49,16 +54,21 @@ pub(crate) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
 /// # Errors
 /// `DbOutOfRange` if it is not.
 pub(super) fn existing(cx: &Context<'_>, number: i64) -> Result<u32, CommandError> {
-    let is_there = (0..cx.node.settings.databases.get()).contains(&number);
-    u32::try_from(number).ok().filter(|_| is_there).ok_or(CommandError::DbOutOfRange)
+    // With one database, the commands of a cluster refuse the others in words of their own.
+    let is_bound = !cx.session.follows && cx.node.has_cluster_databases();
+    let count = if is_bound { cx.node.databases() } else { cx.node.stored_databases() };
+    u32::try_from(number).ok().filter(|db| *db < count).ok_or(CommandError::DbOutOfRange)
 }
 
 fn select(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let word = args.bytes()?;
     if values::string::parse_i64(word).is_some_and(|number| number != 0) {
-        refuse_in_cluster(cx, "SELECT")?;
+        refuse_with_one_database(cx, "SELECT")?;
     }
-    let db = db_index(cx, word)?;
+    let mut db = db_index(cx, word)?;
+    if cx.session.imports.is_some() {
+        db = cx.node.stage_of(db).ok_or(CommandError::DbOutOfRange)?;
+    }
     cx.session.db = db;
     cx.session.info.db.store(db, Ordering::Relaxed);
     cx.reply.ok();

@@ -1,7 +1,7 @@
 //! COPY and MOVE: a key into another key or database. A key's shard is the same in every database,
 //! so the keys that the rows name are all that must be locked.
 
-use crate::database::{db_index, refuse_in_cluster};
+use crate::database::{db_index, refuse_with_one_database};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -14,7 +14,7 @@ pub const COPY: Command = Command {
         group: Group::Generic,
         summary: "Copies a value, with its expiry, to another key.",
         complexity: "O(N) in the size of the value.",
-        flags: &[Flag::Write, Flag::DenyOom],
+        flags: &[Flag::Write, Flag::DenyOom, Flag::NamesDatabase],
         keys: &[
             KeySpec::one(1, &[KeyFlag::ReadOnly, KeyFlag::Access]),
             KeySpec::one(2, &[KeyFlag::Overwrite, KeyFlag::Update]),
@@ -41,7 +41,7 @@ pub const MOVE: Command = Command {
         since: "1.0.0",
         group: Group::Generic,
         summary: "Moves a key to another database.",
-        flags: &[Flag::Write, Flag::Fast],
+        flags: &[Flag::Write, Flag::Fast, Flag::NamesDatabase],
         keys: &[KeySpec::one(1, &[KeyFlag::ReadWrite, KeyFlag::Access, KeyFlag::Update])],
         args: &[Arg::key("key"), Arg::integer("db")],
         reply: &[ReplyShape::Integer(
@@ -70,7 +70,7 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     if db != 0 {
-        refuse_in_cluster(cx, "Copying to another database")?;
+        refuse_with_one_database(cx, "Copying to another database")?;
     }
     if db == cx.keys.db && from == to {
         return Err(same_place());
@@ -92,7 +92,7 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn move_key(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     // A primary's stream brings keys of slots that have come to where clients find them.
     if !cx.session.follows {
-        refuse_in_cluster(cx, "MOVE")?;
+        refuse_with_one_database(cx, "MOVE")?;
     }
     let (key, to) = (args.key()?, args.bytes()?);
     let (from, to) = (cx.keys.db, db_index(cx, to)?);

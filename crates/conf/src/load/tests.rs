@@ -266,16 +266,18 @@ fn files_of_newer_versions_load() {
             "rdb-version-check relaxed\nimport-mode no\nmptcp no\nrepl-mptcp no\nrdma-port 0\n\
              active-defrag-cycle-us 500\ntls-auth-clients-user off\ntls-auto-reload-interval 0\n\
              slot-migration-max-failover-repl-bytes 0\ncluster-announce-client-port 0\n\
-             cluster-manual-failover-timeout 9\ncluster-slot-migration-log-max-len 9",
-            "import-mode yes\nhash-seed abc\nmptcp yes\nrdma-bind 127.0.0.1\ncluster-databases 16\n\
-             cluster-config-save-behavior best-effort\ncluster-announce-client-tls-port 6380",
+             cluster-manual-failover-timeout 9\ncluster-slot-migration-log-max-len 9\n\
+             cluster-databases 16\ncluster-config-save-behavior best-effort\n\
+             cluster-announce-client-tls-port 6380",
+            "import-mode yes\nhash-seed abc\nmptcp yes\nrdma-bind 127.0.0.1",
         ),
         (
             "Redis 8",
             "repl-rdb-channel yes\nreplica-full-sync-buffer-limit 256mb\nlookahead 32\n\
-             aof-load-corrupt-tail-max-size 0\ncluster-compatibility-sample-ratio 0",
+             aof-load-corrupt-tail-max-size 0\ncluster-compatibility-sample-ratio 0\n\
+             cluster-slot-migration-handoff-max-lag-bytes 2mb",
             "aof-load-corrupt-tail-max-size 1kb\nstream-idmp-duration 60\nstream-idmp-maxsize 9\n\
-             cluster-slot-migration-handoff-max-lag-bytes 2mb\nsearch-timeout 500\nts-num-threads 3",
+             cluster-compatibility-sample-ratio 5\nsearch-timeout 500\nts-num-threads 3",
         ),
     ] {
         assert_eq!(load(silent).unwrap().warnings, [], "{version}");

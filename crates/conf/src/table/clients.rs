@@ -16,7 +16,7 @@ macro_rules! clients_settings {
         /// Memory that all clients together may use, or a percentage of `maxmemory`; 0 is no limit.
         maxmemory_clients: Number = Row::bytes("maxmemory-clients", 0, -100, LONG)
             .unit(Unit::BytesOrPercent);
-        /// The protocol version of a client that has not said HELLO.
+        /// The protocol version of a client that has not said HELLO. It is 2, so that this changes nothing.
         client_default_resp: Number =
             Row::number("client-default-resp", 2, 2, 3).immutable().hidden();
         /// How many databases there are.
@@ -24,12 +24,12 @@ macro_rules! clients_settings {
         /// How many keys are remembered for client side caching.
         tracking_table_max_keys: Number =
             Row::number("tracking-table-max-keys", 1_000_000, 0, LONG);
-        /// Reports the name and version of Redis to clients that insist on them.
+        /// Reports the name and version of Redis to clients that insist on them. They are always reported, so that this changes nothing.
         extended_redis_compatibility: Flag = Row::flag("extended-redis-compatibility", false);
         /// The classes of key events that are published.
         notify_keyspace_events: Text = Row::text("notify-keyspace-events", "")
             .canon(parse::keyspace_events);
-        /// The locale of SORT ALPHA.
+        /// The locale of SORT ALPHA. It compares bytes, so that this changes nothing.
         locale_collate: Text = Row::text("locale-collate", "");
     } } };
 }

@@ -8,20 +8,20 @@ macro_rules! debug_settings {
         /// Waits for each key that is loaded; negative is a part of a microsecond.
         key_load_delay: Number =
             Row::number("key-load-delay", 0, -INT - 1, INT).unit(Unit::Micros).hidden();
-        /// How often loading pauses to answer clients.
+        /// How often loading pauses to answer clients. Other threads answer them, so that this changes nothing.
         loading_process_events_interval_bytes: Number =
             Row::number("loading-process-events-interval-bytes", 2 * MB, KB, INT).hidden();
-        /// Ends with an exit code instead of a signal after a bug.
+        /// Ends with an exit code instead of a signal after a bug. A bug costs the node its role, and does not end it, so that this changes nothing.
         use_exit_on_panic: Flag = Row::flag("use-exit-on-panic", false).hidden();
-        /// Lets DEBUG end the server.
+        /// Lets DEBUG end the server. DEBUG has no such subcommand, so that this changes nothing.
         enable_debug_assert: Flag =
             Row::flag("enable-debug-assert", false).immutable().hidden();
-        /// A period of the software watchdog; 0 switches it off.
+        /// A period of the software watchdog; 0 switches it off. There is none, so that this changes nothing.
         watchdog_period: Number =
             Row::number("watchdog-period", 0, 0, INT).unit(Unit::Millis).hidden();
-        /// The file of requests and replies in a test.
+        /// The file of requests and replies in a test. None is written, so that this changes nothing.
         req_res_logfile: Text = Row::text("req-res-logfile", "").immutable().hidden();
-        /// Words for tests.
+        /// Words for tests. No test of ours needs any, so that this changes nothing.
         debug_context: Text = Row::text("debug-context", "").hidden();
     } } };
 }

@@ -12,7 +12,7 @@ macro_rules! lifecycle_settings {
         pidfile: Text = Row::text("pidfile", "").immutable();
         /// How often periodic work is done in a second.
         hz: Number = Row::number("hz", 10, 0, INT);
-        /// Does periodic work more often while there are many clients.
+        /// Does periodic work more often while there are many clients. Each loop looks after its own clients, so that this changes nothing.
         dynamic_hz: Flag = Row::flag("dynamic-hz", true);
         /// Shows the logo even when the log is not a terminal.
         always_show_logo: Flag = Row::flag("always-show-logo", false).immutable();
@@ -37,11 +37,11 @@ macro_rules! lifecycle_settings {
         oom_score_adj_values: List =
             Row::list("oom-score-adj-values", &["0", "200", "800"], parse::oom_values)
             .acts(&[Program(OomScore)]);
-        /// Switches transparent huge pages off for this process.
+        /// Switches transparent huge pages off for this process. Redis does it for the sake of its forks. Nothing forks, so that this changes nothing.
         disable_thp: Flag = Row::flag("disable-thp", true).immutable();
-        /// Warnings of the start that do not stop it.
+        /// Warnings of the start that do not stop it. None does, so that this changes nothing.
         ignore_warnings: Text = Row::text("ignore-warnings", "");
-        /// Grows and shrinks tables in the background.
+        /// Grows and shrinks tables in the background. They grow and shrink a bucket at a time, so that this changes nothing.
         activerehashing: Flag = Row::flag("activerehashing", true);
         /// Where the server stands, for clients that prefer a near one.
         availability_zone: Text =

@@ -23,12 +23,12 @@ macro_rules! logging_settings {
         log_timestamp_format: Choice<LogTimestampFormat> = Row::choice(
             "log-timestamp-format", LogTimestampFormat::WORDS, LogTimestampFormat::Legacy.at(),
         ).hidden().not_built(Part::LogFormats);
-        /// Reports a crash in the log.
+        /// Reports a crash in the log. A panic is always logged, and a signal never, so that this changes nothing.
         crash_log_enabled: Flag = Row::flag("crash-log-enabled", true);
         /// Checks memory after a crash.
         crash_memcheck_enabled: Flag =
             Row::flag("crash-memcheck-enabled", true).not_built(Part::CrashReport);
-        /// Keeps keys and values out of the log.
+        /// Keeps keys and values out of the log. Ours always names a key that is damaged, and no values, so that this changes nothing.
         hide_user_data_from_log: Flag = Row::flag("hide-user-data-from-log", true);
     } } };
 }

@@ -13,14 +13,14 @@ macro_rules! memory_settings {
         /// How hard eviction tries before it lets a write pass.
         maxmemory_eviction_tenacity: Number =
             Row::number("maxmemory-eviction-tenacity", 10, 0, 100);
-        /// Leaves eviction on a replica to its primary.
+        /// Leaves eviction on a replica to its primary. It always does, so that this changes nothing.
         replica_ignore_maxmemory: Flag =
             Row::flag("replica-ignore-maxmemory", true).aliases(&["slave-ignore-maxmemory"]);
         /// How slowly the frequency counter of a key grows.
         lfu_log_factor: Number = Row::number("lfu-log-factor", 10, 0, INT);
         /// How long it takes the frequency counter of a key to lose one.
         lfu_decay_time: Number = Row::number("lfu-decay-time", 1, 0, INT).unit(Unit::Minutes);
-        /// How hard the server looks for expired keys.
+        /// How hard the server looks for expired keys. It looks through what has ended, and no more, so that this changes nothing.
         active_expire_effort: Number = Row::number("active-expire-effort", 1, 1, 10);
         /// Frees evicted values in the background.
         lazyfree_lazy_eviction: Flag = Row::flag("lazyfree-lazy-eviction", true);

@@ -8,7 +8,7 @@ macro_rules! redis8_settings {
         /// What a replica keeps of the second of them. There is none, so that this changes nothing.
         replica_full_sync_buffer_limit: Number =
             Row::bytes("replica-full-sync-buffer-limit", 0, 0, LONG).hidden();
-        /// Requests of a connection that are looked at before they run. Ours adapts that by itself.
+        /// Requests of a connection that are looked at before they run. Ours adapts that by itself, so that this changes nothing.
         lookahead: Number = Row::number("lookahead", 16, 1, INT).hidden();
         /// Bytes at the end of an append-only file that may be damaged and are cut off.
         aof_load_corrupt_tail_max_size: Number =
@@ -23,17 +23,16 @@ macro_rules! redis8_settings {
         cluster_compatibility_sample_ratio: Number =
             Row::number("cluster-compatibility-sample-ratio", 0, 0, 100)
             .unit(Unit::Percent).hidden().not_built(Part::Cluster);
-        /// How far behind a moving slot may be when writes to it are paused.
+        /// How far behind a moving slot may be when writes to it are paused. Ours adapts that by itself, so that this changes nothing.
         cluster_slot_migration_handoff_max_lag_bytes: Number =
-            Row::bytes("cluster-slot-migration-handoff-max-lag-bytes", MB, 0, LONG)
-            .hidden().not_built(Part::Cluster);
-        /// How long they may be paused.
+            Row::bytes("cluster-slot-migration-handoff-max-lag-bytes", MB, 0, LONG).hidden();
+        /// How long clients of moving slots may have to wait before the move is given up.
         cluster_slot_migration_write_pause_timeout: Number =
             Row::number("cluster-slot-migration-write-pause-timeout", 10_000, 0, LONG)
-            .unit(Unit::Millis).hidden().not_built(Part::Cluster);
-        /// How long what came meanwhile may take to be applied.
+            .unit(Unit::Millis).hidden();
+        /// How long what came meanwhile may take to be applied. Ours is applied as it comes, so that this changes nothing.
         cluster_slot_migration_sync_buffer_drain_timeout: Number =
             Row::number("cluster-slot-migration-sync-buffer-drain-timeout", 60_000, 0, LONG)
-            .unit(Unit::Millis).hidden().not_built(Part::Cluster);
+            .unit(Unit::Millis).hidden();
     } } };
 }

@@ -28,10 +28,10 @@ macro_rules! replication_settings {
             Row::number("replica-announce-port", 0, 0, 65535).aliases(&["slave-announce-port"]);
         /// Lets sentinels list this replica.
         replica_announced: Flag = Row::flag("replica-announced", true);
-        /// Empties a replica in the background before a full synchronization.
+        /// Empties a replica in the background before a full synchronization. The old data are always freed there, once the new ones are whole, so that this changes nothing.
         replica_lazy_flush: Flag =
             Row::flag("replica-lazy-flush", false).aliases(&["slave-lazy-flush"]);
-        /// Goes on with replication when the disk refuses writes.
+        /// Goes on with replication when the disk refuses writes. It always does, so that this changes nothing.
         replica_ignore_disk_write_errors: Flag =
             Row::flag("replica-ignore-disk-write-errors", false);
         /// How much of the stream is kept for replicas that come back.
@@ -57,7 +57,7 @@ macro_rules! replication_settings {
         /// How many waiting replicas start a full synchronization at once; 0 is no such number.
         repl_diskless_sync_max_replicas: Number =
             Row::number("repl-diskless-sync-max-replicas", 0, 0, INT);
-        /// How a replica reads a full synchronization.
+        /// How a replica reads a full synchronization. It always loads from the socket, beside its old data, so that this changes nothing.
         repl_diskless_load: Choice<DisklessLoad> =
             Row::choice("repl-diskless-load", DisklessLoad::WORDS, DisklessLoad::Disabled.at());
         /// Lets the kernel delay small packets to replicas.
@@ -69,7 +69,7 @@ macro_rules! replication_settings {
         /// How long the last acknowledgement of a good replica may be ago.
         min_replicas_max_lag: Number = Row::number("min-replicas-max-lag", 10, 0, INT)
             .aliases(&["min-slaves-max-lag"]).unit(Unit::Seconds).acts(&[Gates]);
-        /// What happens when a replicated command fails.
+        /// What happens when a replicated command fails. The replica asks for a full synchronization, so that this changes nothing.
         propagation_error_behavior: Choice<PropagationErrorBehavior> = Row::choice(
             "propagation-error-behavior",
             PropagationErrorBehavior::WORDS,

@@ -12,7 +12,7 @@ macro_rules! security_settings {
         enable_debug_command: Choice<ProtectedAction> = Row::choice(
             "enable-debug-command", ProtectedAction::WORDS, ProtectedAction::No.at(),
         ).immutable();
-        /// Whether MODULE may be used.
+        /// Whether MODULE may be used. No module can be loaded, so that this changes nothing.
         enable_module_command: Choice<ProtectedAction> = Row::choice(
             "enable-module-command", ProtectedAction::WORDS, ProtectedAction::No.at(),
         ).immutable();
@@ -24,7 +24,7 @@ macro_rules! security_settings {
         acl_pubsub_default: Choice<AclPubsubDefault> = Row::choice(
             "acl-pubsub-default", AclPubsubDefault::WORDS, AclPubsubDefault::Resetchannels.at(),
         );
-        /// Whose values are checked throughout by RESTORE. All are.
+        /// Whose values are checked throughout by RESTORE. All are, so that this changes nothing.
         sanitize_dump_payload: Choice<SanitizeDumpPayload> = Row::choice(
             "sanitize-dump-payload", SanitizeDumpPayload::WORDS, SanitizeDumpPayload::No.at(),
         );

@@ -44,36 +44,33 @@ macro_rules! valkey_settings {
         /// The interrupt that RDMA completions raise; -1 is any.
         rdma_completion_vector: Number = Row::number("rdma-completion-vector", -1, -1, 1024)
             .foreign(&["rdma-comp-vector"]).immutable().hidden().not_built(Part::Rdma);
-        /// Databases of a cluster.
+        /// How many databases a node of a cluster has. Either all nodes have one, or all have more.
         cluster_databases: Number =
-            Row::number("cluster-databases", 1, 1, INT).immutable().hidden().not_built(Part::Cluster);
+            Row::number("cluster-databases", 1, 1, 1 << 30).immutable().hidden();
         /// How long a failover by hand may take.
         cluster_manual_failover_timeout: Number =
             Row::number("cluster-manual-failover-timeout", 5000, 1, INT)
             .unit(Unit::Millis).hidden();
-        /// What a node does that cannot save what it knows of the cluster.
+        /// What a node does that cannot save what it knows of the cluster. Ours serves on and promises nothing, so that this changes nothing.
         cluster_config_save_behavior: Choice<ConfigSaveBehavior> = Row::choice(
             "cluster-config-save-behavior", ConfigSaveBehavior::WORDS, ConfigSaveBehavior::Sync.at(),
-        ).hidden().not_built(Part::Cluster);
+        ).hidden();
         /// The port that clients are told; 0 is the port in use.
         cluster_announce_client_port: Number =
-            Row::number("cluster-announce-client-port", 0, 0, 65535)
-            .hidden().not_built(Part::Cluster);
+            Row::number("cluster-announce-client-port", 0, 0, 65535).hidden();
         /// The TLS port that clients are told; 0 is the port in use.
         cluster_announce_client_tls_port: Number =
-            Row::number("cluster-announce-client-tls-port", 0, 0, 65535)
-            .hidden().not_built(Part::Cluster);
+            Row::number("cluster-announce-client-tls-port", 0, 0, 65535).hidden();
         /// How many other nodes a message tells of, in percent.
         cluster_message_gossip_perc: Number =
             Row::number("cluster-message-gossip-perc", 10, 1, 100)
-            .unit(Unit::Percent).hidden().not_built(Part::Cluster);
+            .unit(Unit::Percent).hidden();
         /// How many moves of slots are remembered.
         cluster_slot_migration_log_max_len: Number =
             Row::number("cluster-slot-migration-log-max-len", 1000, 0, LONG).hidden();
-        /// What may be left to be sent when a moving slot changes hands; -1 is any amount.
+        /// What may be left to be sent when a moving slot changes hands. Ours adapts that by itself, so that this changes nothing.
         slot_migration_max_failover_repl_bytes: Number =
-            Row::bytes("slot-migration-max-failover-repl-bytes", 0, -1, LONG)
-            .hidden().not_built(Part::Cluster);
+            Row::bytes("slot-migration-max-failover-repl-bytes", 0, -1, LONG).hidden();
         /// The field of a client's certificate that names its user.
         tls_auth_clients_user: Choice<TlsClientUser> = Row::choice(
             "tls-auth-clients-user", TlsClientUser::WORDS, TlsClientUser::Off.at(),

@@ -220,7 +220,7 @@ impl Worker<'_> {
         }
         let db = values::string::parse_i64(request.word(1)).and_then(|db| u32::try_from(db).ok());
         let databases = self.node.databases();
-        match db.filter(|&db| db < databases) {
+        match db.filter(|&db| db < databases || self.node.is_stage(db)) {
             Some(db) => Ok(Some(Native::Select(db))),
             None => Err(format!("no such database; {databases} are configured")),
         }

@@ -13,8 +13,8 @@ use crate::error::CommandError;
 use crate::gates::Case;
 use crate::keys::Place;
 use crate::session::Session;
-use crate::slots::all_named;
-use cluster::{Keys, Route};
+use crate::slots::{all_named, crosses_databases};
+use cluster::{Keys, Redirect, Route};
 use keyspace::LockSet;
 
 impl Call<'_, '_> {
@@ -47,6 +47,11 @@ impl Call<'_, '_> {
             return Ok(());
         }
         let Route::Depends(opening) = node.slots.route(&case)? else { return Ok(()) };
+        if crosses_databases(&case) {
+            // Each database of the slot is on its way by itself.
+            return Err(CommandError::Redirect(Redirect::TryAgain));
+        }
+        let db = self.session.db;
         let names: Vec<Box<[u8]>> = all_named(&case).map(|(name, _)| name.into()).collect();
         if self.program.is_some() {
             let shards = names.iter().map(|name| Place::of(name).shard()).collect();
@@ -56,7 +61,7 @@ impl Call<'_, '_> {
         for name in &names {
             let place = Place::of(name);
             let entry =
-                self.locks.shard(place.shard()).and_then(|shard| shard.find(0, place.hash, name));
+                self.locks.shard(place.shard()).and_then(|shard| shard.find(db, place.hash, name));
             if entry.is_some_and(|entry| entry.expire_at().is_none_or(|at| at > now)) {
                 found.present += 1;
             } else {

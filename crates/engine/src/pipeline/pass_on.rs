@@ -9,7 +9,7 @@ use crate::error::CommandError;
 use crate::forward::{Forward, Join, Part};
 use crate::gates::Case;
 use crate::session::{Blocked, Session};
-use crate::slots::all_named;
+use crate::slots::{all_named, crosses_databases};
 use crate::{tracking, transaction};
 use cluster::Redirect;
 use keyspace::Slot;
@@ -50,6 +50,10 @@ impl Worker<'_> {
         let runs_queued = command.flags.has(Flag::RunsQueued);
         if runs_queued && session.queue.as_ref().is_some_and(|queue| queue.broken) {
             return Some(self.exec(session, command, request, out));
+        }
+        // A SELECT would stay with the connection to the other node, which many clients share.
+        if runs_queued && crosses_databases(&Case { node: self.node, session, command, request }) {
+            return None;
         }
         let is_elsewhere = !matches!(
             redirect,

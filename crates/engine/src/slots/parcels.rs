@@ -18,6 +18,8 @@ const BYTES_MAX: usize = 256 << 10;
 /// One key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parcel {
+    /// Its database.
+    pub db: u32,
     /// Its name.
     pub key: Box<[u8]>,
     /// Unix time at which it expires.
@@ -50,16 +52,26 @@ impl Node {
         if self.taken.holds(slot.shard()) {
             return None;
         }
-        let names = shard.next_in_slot(0, slot, after, KEYS_MAX);
-        let (mut is_last, mut through) = (names.len() < KEYS_MAX, None);
+        // A portion is a range of hashes in all databases, and ends where the first of them has given enough.
+        let (mut names, mut end) = (Vec::new(), u64::MAX);
+        for db in self.found_in(&shard) {
+            let some = shard.next_in_slot(db, slot, after, KEYS_MAX);
+            if let Some((last, _)) = some.last().filter(|_| some.len() >= KEYS_MAX) {
+                end = end.min(*last);
+            }
+            names.extend(some.into_iter().map(|(hash, name)| (hash, db, name)));
+        }
+        names.retain(|(hash, ..)| *hash <= end);
+        names.sort_unstable_by_key(|(hash, ..)| *hash);
+        let (mut is_last, mut through) = (end == u64::MAX, None);
         let (mut keys, mut bytes) = (Vec::new(), 0);
-        for (hash, name) in names {
+        for (hash, db, name) in names {
             // Keys that share a hash stay together.
             if bytes > BYTES_MAX && through != Some(hash) {
                 is_last = false;
                 break;
             }
-            if let Some(parcel) = pack(&shard, &name, encoder) {
+            if let Some(parcel) = pack(&shard, db, &name, encoder) {
                 bytes += parcel.payload.len();
                 keys.push(parcel);
             }
@@ -69,19 +81,30 @@ impl Node {
         Some(Parcels { keys, through, at: self.log.end() })
     }
 
-    /// Packs one key anew, if it is there; with the log's end at that instant. `None` while a program has the shard.
-    pub fn pack_one(&self, key: &[u8], encoder: &mut Encoder) -> Option<(Option<Parcel>, Offset)> {
+    /// Packs what has the name `key` anew, in each database where there is something; with the log's end at that instant. `None`
+    /// while a program has the shard.
+    pub fn pack_one(&self, key: &[u8], encoder: &mut Encoder) -> Option<(Vec<Parcel>, Offset)> {
         let index = Place::of(key).shard();
         let shard = self.keyspace.lock(index);
-        (!self.taken.holds(index)).then(|| (pack(&shard, key, encoder), self.log.end()))
+        if self.taken.holds(index) {
+            return None;
+        }
+        let parcels = self.found_in(&shard).filter_map(|db| pack(&shard, db, key, encoder));
+        Some((parcels.collect(), self.log.end()))
+    }
+
+    /// The databases in which clients find keys of a shard.
+    fn found_in(&self, shard: &Shard) -> impl Iterator<Item = u32> {
+        shard.dbs().map(|(db, _)| db).filter(|db| !self.is_stage(*db))
     }
 }
 
-fn pack(shard: &Shard, key: &[u8], encoder: &mut Encoder) -> Option<Parcel> {
-    let entry = shard.find(0, Place::of(key).hash, key)?;
+fn pack(shard: &Shard, db: u32, key: &[u8], encoder: &mut Encoder) -> Option<Parcel> {
+    let entry = shard.find(db, Place::of(key).hash, key)?;
     let expire_at = entry.expire_at();
     let is_there = expire_at.is_none_or(|at| at > base::clock::unix());
     is_there.then(|| Parcel {
+        db,
         key: key.into(),
         expire_at,
         payload: payload::dump(encoder, image::saved(entry)),

@@ -91,7 +91,7 @@ impl LoadOptions<'_> {
         LoadOptions {
             expired_before,
             keeps_expired: false,
-            databases: node.databases(),
+            databases: node.stored_databases(),
             checksum: settings.rdbchecksum.get(),
             limits: Limits::of(settings),
             knows_slots: node.slots.is_on(),

@@ -10,6 +10,9 @@ use base::{Millis, Offset, RunId};
 use std::io;
 use values::string::parse_i64;
 
+/// The field by which a node of a cluster says that its clients have several databases.
+pub const CLUSTER_DATABASES: &[u8] = b"redoubt-cluster-databases";
+
 /// What the fields read so far say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
@@ -23,6 +26,8 @@ pub struct Fields {
     pub used_memory: Option<u64>,
     /// Whether the snapshot is the beginning of an append-only file.
     pub aof_base: bool,
+    /// Whether its writer is a node of a cluster with several databases.
+    pub has_cluster_databases: bool,
     stream_db: u32,
     id: Option<RunId>,
     offset: Option<Offset>,
@@ -41,6 +46,7 @@ impl Fields {
             b"repl-stream-db" => {
                 self.stream_db = number().and_then(|db| u32::try_from(db).ok()).unwrap_or(0);
             }
+            CLUSTER_DATABASES => self.has_cluster_databases = number() == Some(1),
             b"repl-id" => self.id = RunId::parse(value),
             b"repl-offset" => self.offset = number().map(Offset),
             _ => {}

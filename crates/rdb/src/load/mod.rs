@@ -25,7 +25,7 @@ mod ziplist;
 use crate::format::{self, Attributes, opcode};
 use crate::stream::StreamImage;
 use base::Millis;
-pub use fields::Fields;
+pub use fields::{CLUSTER_DATABASES, Fields};
 pub use hash::HashField;
 pub use member_expiry::MemberExpiry;
 pub use module::ModuleData;

@@ -4,18 +4,20 @@ use super::Shared;
 use ::cluster::{Cluster, Duty, Facts, Owner, Routes, SLOTS, SlotSet};
 use base::{HostPort, Millis, clock};
 use engine::Node;
-use engine::slots::STAGE;
 use keyspace::{Exclusive, Slot};
 
-/// How many keys of a slot are in `db`.
-pub(super) fn keys_in_slot(node: &Node, db: u32, slot: u16) -> usize {
-    let slot = Slot(slot);
-    node.keyspace.lock(slot.shard()).count_in_slot(db, slot)
-}
-
-/// The slots that have keys in `db`.
-pub(super) fn slots_with_keys(node: &Node, db: u32) -> SlotSet {
-    (0..SLOTS).filter(|&slot| keys_in_slot(node, db, slot) > 0).collect()
+/// The slots that have keys where clients find them, and those that have some in stages.
+pub(super) fn slots_with_keys(node: &Node) -> (SlotSet, SlotSet) {
+    let (mut found, mut staged) = (SlotSet::default(), SlotSet::default());
+    for slot in 0..SLOTS {
+        let keys = node.keys_of_slot(Slot(slot));
+        for (slots, count) in [(&mut found, keys.found), (&mut staged, keys.staged)] {
+            if count > 0 {
+                slots.insert(slot);
+            }
+        }
+    }
+    (found, staged)
 }
 
 impl Shared {
@@ -60,8 +62,7 @@ impl Shared {
     /// Tells the machine which keys a node has that is a primary now: some may have come with slots.
     pub(super) fn look_at_keys(&self) {
         if self.machine.lock().followed().is_none() {
-            let (found, staged) =
-                (slots_with_keys(&self.node, 0), slots_with_keys(&self.node, STAGE));
+            let (found, staged) = slots_with_keys(&self.node);
             self.machine.lock().handle_promoted(clock::monotonic(), &found, &staged);
         }
     }

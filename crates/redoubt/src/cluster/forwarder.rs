@@ -95,8 +95,8 @@ fn start(shared: &Arc<Shared>) -> io::Result<Arc<Inbox>> {
     Ok(inbox)
 }
 
-/// Names a connection: where, by which protocol, and for which job alone if it has one to itself.
-type LinkName = (HostPort, bool, u64);
+/// Names a connection: where, by which protocol, in which database, and for which job alone if it has one to itself.
+type LinkName = (HostPort, bool, u32, u64);
 
 /// A request of a client.
 struct Job {
@@ -168,9 +168,10 @@ impl Relay<'_> {
             return self.hear(errand, &refusal("CLUSTERDOWN Hash slot not served"));
         };
         let is_newer = job.forward.protocol() == Protocol::Resp3;
-        let name = (to, is_newer, if *blocks { errand.job } else { 0 });
+        let db = job.forward.waiting.db;
+        let name = (to, is_newer, db, if *blocks { errand.job } else { 0 });
         if !self.links.contains_key(&name) {
-            match Link::open(self.shared, &name.0, is_newer) {
+            match Link::open(self.shared, &name.0, is_newer, db) {
                 Ok(link) => drop(self.links.insert(name.clone(), link)),
                 Err(error) => {
                     let text = unreachable_text(&name.0, &base::reason(&error));

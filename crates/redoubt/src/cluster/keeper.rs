@@ -10,17 +10,23 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+const DATABASES: &str = " has databases";
+
 /// The file, and the lock that says whose it is. It is replaced whole at each write, and a lock stays with what was
 /// replaced: so there is a file for that alone beside it.
 ///
 /// That one has the node's id in it. So a file that somebody has emptied is known from one that was never written: the node
-/// would start as another one, which the cluster does not know, and take writes into the slots of which it has keys.
+/// would start as another one, which the cluster does not know, and take writes into the slots of which it has keys. Behind the
+/// id stands [`DATABASES`] if the node has several, which it must have for life, or not at all.
 #[derive(Debug)]
 pub(super) struct Keeper {
     path: PathBuf,
     claim: File,
     /// The id in the file of the lock.
     noted: Option<NodeId>,
+    has_databases: bool,
+    /// There was no file.
+    is_new: bool,
     /// The last write has failed, and the log says so.
     has_failed: bool,
 }
@@ -47,7 +53,8 @@ impl Keeper {
             )
         })?;
         let text = file::read(&path).map_err(odd)?;
-        let noted = fs::read(&lock).ok().and_then(|text| NodeId::parse(&text));
+        let note = fs::read_to_string(&lock).unwrap_or_default();
+        let noted = NodeId::parse(note.trim_end_matches(DATABASES).as_bytes());
         if let Some(id) = noted.filter(|_| text.is_empty() && path.exists()) {
             return Err(format!(
                 "{name} is empty, and was written by this node, {id}, which the others of its cluster know. Bring \
@@ -59,14 +66,29 @@ impl Keeper {
         let remembered = Remembered::parse(&text, base::clock::monotonic()).map_err(|error| {
             format!("{name}, {error}\nUnrecoverable error: corrupted cluster config file.")
         })?;
-        Ok((Keeper { path, claim, noted, has_failed: false }, remembered))
+        let (has_databases, is_new) = (settings.cluster_databases.get() > 1, remembered.is_none());
+        if noted.is_some() && !is_new && note.ends_with(DATABASES) != has_databases {
+            let had = if has_databases { "one database" } else { "several databases" };
+            return Err(format!(
+                "{name} is of a node with {had}, and cluster-databases cannot change between 1 and more. Set it \
+                 back; to change it, restore a backup into a new cluster."
+            ));
+        }
+        Ok((Keeper { path, claim, noted, has_databases, is_new, has_failed: false }, remembered))
+    }
+
+    /// Whether the node has had no file before this start.
+    pub(super) fn is_new(&self) -> bool {
+        self.is_new
     }
 
     /// Notes whose the file is.
     fn note(&mut self, id: NodeId) {
         if self.noted != Some(id) {
             // Without it the file is as good.
-            let _ = self.claim.write_all_at(id.to_string().as_bytes(), 0);
+            let note = format!("{id}{}", if self.has_databases { DATABASES } else { "" });
+            let written = self.claim.write_all_at(note.as_bytes(), 0);
+            let _ = written.and_then(|()| self.claim.set_len(note.len() as u64));
             self.noted = Some(id);
         }
     }

@@ -31,10 +31,10 @@ use engine::Node;
 use engine::blocking::Waiting;
 use engine::forward::Forward;
 use engine::placement::Slices;
-use engine::slots::STAGE;
 use forwarder::Forwarder;
 use keeper::Keeper;
 use keyspace::Exclusive;
+use keyspace::Slot;
 use net::Listener;
 use resp::Value;
 use std::collections::VecDeque;
@@ -122,6 +122,7 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Prepared, String> {
 /// Those of the system.
 pub(crate) fn start(node: Arc<Node>, prepared: Prepared) -> io::Result<Handle> {
     let Prepared { listeners, keeper, machine } = prepared;
+    check_databases(&node, keeper.is_new())?;
     let history = node.replication.state().history.replid;
     let shared = Arc::new(Shared {
         node,
@@ -134,7 +135,7 @@ pub(crate) fn start(node: Arc<Node>, prepared: Prepared) -> io::Result<Handle> {
         stopping: AtomicBool::new(false),
     });
     // Before any client is served.
-    let with_keys = duty::slots_with_keys(&shared.node, 0);
+    let (with_keys, _) = duty::slots_with_keys(&shared.node);
     shared.machine.lock().handle_loaded(&with_keys);
     shared.look_at_keys();
     shared.save().map_err(io::Error::other)?;
@@ -153,6 +154,18 @@ pub(crate) fn start(node: Arc<Node>, prepared: Prepared) -> io::Result<Handle> {
     })?;
     let forwarder = Forwarder::new(&shared);
     Ok(Handle { shared, thread: Mutex::new(Rank::Leaf, Some(thread)), forwarder })
+}
+
+/// Refuses keys that no client would find. A new node has none that came with slots.
+fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
+    let (count, mut beyond) = (node.databases(), None);
+    node.keyspace.each_shard(|_, shard| {
+        let is_beyond = |db: &u32| *db >= count && (is_new || !node.is_stage(*db));
+        beyond = beyond.or(shard.dbs().map(|(db, _)| db).find(is_beyond));
+    });
+    beyond.map_or(Ok(()), |db| {
+        Err(io::Error::other(format!("database {db} has keys, and cluster-databases is {count}")))
+    })
 }
 
 impl Handle {
@@ -266,11 +279,12 @@ struct Counts<'n>(&'n Node);
 
 impl KeyCounts for Counts<'_> {
     fn count(&self, slot: u16) -> usize {
-        duty::keys_in_slot(self.0, 0, slot)
+        self.0.keys_of_slot(Slot(slot)).found
     }
 
     fn count_all(&self, slot: u16) -> usize {
-        self.count(slot) + duty::keys_in_slot(self.0, STAGE, slot)
+        let keys = self.0.keys_of_slot(Slot(slot));
+        keys.found + keys.staged
     }
 
     fn is_empty(&self) -> bool {

@@ -17,6 +17,7 @@ use engine::args::Request;
 use engine::slots::Parcels;
 use keyspace::Slot;
 use rdb::Encoder;
+use spec::Flag;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -28,8 +29,6 @@ use target::{Reply, Target};
 const LOOK: Duration = Duration::from_millis(5);
 /// Between two questions to a target that has not answered.
 const AGAIN: Duration = Duration::from_millis(200);
-/// For so long clients wait at most before the slots are granted.
-const HELD_MAX: Millis = Millis(5_000);
 /// For so long the target may delete what it has of these slots from earlier times.
 const CLEARED_IN: Millis = Millis(60_000);
 /// Portions between two looks at the log.
@@ -245,7 +244,9 @@ impl Mover<'_> {
         if self.shared.stopping.load(Ordering::Acquire) {
             return Err("The server stops".to_owned());
         }
-        if self.held.is_some_and(|since| clock::monotonic().since(since) > HELD_MAX) {
+        let longest = self.shared.node.settings.cluster_slot_migration_write_pause_timeout.get();
+        let longest = Millis(longest.unsigned_abs());
+        if self.held.is_some_and(|since| clock::monotonic().since(since) > longest) {
             return Err("Clients would have to wait for too long".to_owned());
         }
         self.shared.machine.lock().carry_on(self.errand.name, phase)
@@ -257,7 +258,7 @@ impl Mover<'_> {
         while self.tail.position() < end {
             let Mover { shared, errand, target, tail, copied, encoder, .. } = self;
             let mut relay = Relay { shared, errand, target, copied, encoder };
-            if tail.read(|at, request| relay.pass(at, request))? == 0 {
+            if tail.read(|at, db, request| relay.pass(at, db, request))? == 0 {
                 break;
             }
             if self.held.is_some() {
@@ -278,35 +279,35 @@ struct Relay<'a, 's> {
 }
 
 impl Relay<'_, '_> {
-    fn pass(&mut self, at: Offset, request: Request<'_>) -> Result<(), String> {
-        let Some(command) = self.shared.node.table.resolve(request) else { return Ok(()) };
+    fn pass(&mut self, at: Offset, db: u32, request: Request<'_>) -> Result<(), String> {
+        let node = &self.shared.node;
+        let Some(command) = node.table.resolve(request) else { return Ok(()) };
         let all = command.keys(request).map(|(_, key)| key);
-        let keys: Vec<&[u8]> =
-            all.filter(|key| self.errand.slots.contains(Slot::of(key).0)).collect();
+        let keys: Vec<&[u8]> = all
+            .filter(|key| !node.is_stage(db) && self.errand.slots.contains(Slot::of(key).0))
+            .collect();
         if keys.is_empty() {
             let flushes = ["flushall", "flushdb"].contains(&command.full_name.as_str());
             return if flushes { Err("Data was flushed".to_owned()) } else { Ok(()) };
         }
         let lacking: Vec<&[u8]> =
             keys.iter().copied().filter(|key| self.copied.lacks(key, at)).collect();
-        if lacking.len() == keys.len() {
-            return self.target.send(&request.words());
+        // A database that a command names has another number at the target.
+        if lacking.len() == keys.len() && !command.flags.has(Flag::NamesDatabase) {
+            return self.target.send(db, &request.words());
         }
         // Of the others the target has a later state, from which the same would not come out.
         lacking.into_iter().try_for_each(|key| self.copy_anew(key))
     }
 
     fn copy_anew(&mut self, key: &[u8]) -> Result<(), String> {
-        let (parcel, at) = loop {
+        let (parcels, at) = loop {
             if let Some(packed) = self.shared.node.pack_one(key, self.encoder) {
                 break packed;
             }
             thread::sleep(LOOK);
         };
         self.copied.note_one(key, at);
-        match parcel {
-            Some(parcel) => self.target.restore(&parcel),
-            None => self.target.send(&[&b"UNLINK"[..], key]),
-        }
+        self.target.replace(key, &parcels)
     }
 }

@@ -53,6 +53,8 @@ pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
         needs_all_slots: settings.cluster_require_full_coverage.get(),
         link_bytes_max: count(&settings.cluster_link_sendbuf_limit),
         transfers_known_max: count(&settings.cluster_slot_migration_log_max_len),
+        gossip_percent: count(&settings.cluster_message_gossip_perc),
+        has_databases: settings.cluster_databases.get() > 1,
         endpoint: match settings.cluster_preferred_endpoint_type.get() {
             EndpointType::Ip => EndpointKind::Ip,
             EndpointType::Hostname => EndpointKind::HostName,
@@ -70,6 +72,10 @@ pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
             client_ips: [
                 settings.cluster_announce_client_ipv4.string(),
                 settings.cluster_announce_client_ipv6.string(),
+            ],
+            client_ports: [
+                first(&[&settings.cluster_announce_client_port]),
+                first(&[&settings.cluster_announce_client_tls_port]),
             ],
         },
     }

@@ -17,7 +17,7 @@ fn command(words: &[&str], folder: &Path) -> Command {
 
 /// What it says; it must succeed.
 #[track_caller]
-fn backup(words: &[&str], folder: &Path) -> String {
+pub(crate) fn backup(words: &[&str], folder: &Path) -> String {
     let output = command(words, folder).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.success(), "{words:?}: {said}");
@@ -286,8 +286,8 @@ fn one_backup_follows_a_whole_cluster_and_its_slots() {
     write("second");
     moved(0, 1, "0 2000");
     wait_for_all();
-    // Everything is kept, and the next second has begun.
-    let then = wait_for_all() + 1;
+    // Everything is kept before this second begins, and nothing is written before it is over.
+    let then = wait_for_all();
     keeper.0.kill().unwrap();
     keeper.0.wait().unwrap();
     // Nobody sees these.

@@ -21,11 +21,14 @@ pub(crate) struct Node {
 }
 
 pub(crate) fn start_in(dir: TempDir) -> Node {
+    start_with(dir, &[]).unwrap_or_else(|(_, said)| panic!("the node does not start: {said}"))
+}
+
+/// A node with `more` options, or its folder and what it said when it did not start.
+pub(crate) fn start_with(dir: TempDir, more: &[&str]) -> Result<Node, (TempDir, String)> {
     let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
-    let options = [ENABLED, &["--cluster-port", &bus]].concat();
-    let server = Server::start_in(dir, &options);
-    let server = server.unwrap_or_else(|(_, said)| panic!("the node does not start: {said}"));
-    Node { server, bus }
+    let options = [ENABLED, &["--cluster-port", &bus], more].concat();
+    Server::start_in(dir, &options).map(|server| Node { server, bus })
 }
 
 impl Node {
@@ -38,6 +41,10 @@ impl Node {
         assert_eq!(self.ask(line), "OK", "{line}");
     }
 
+    pub(crate) fn meet(&self, other: &Node) {
+        self.ok(&format!("cluster meet 127.0.0.1 {} {}", other.server.port, other.bus));
+    }
+
     pub(crate) fn wait(&self, line: &str, holds: impl Fn(&str) -> bool) {
         wait_until(|| holds(&self.ask(line)), || format!("{line}: {}", self.ask(line)));
     }
@@ -45,14 +52,20 @@ impl Node {
 
 /// Three primaries and a replica of the first.
 pub(crate) fn cluster() -> Vec<Node> {
-    let nodes: Vec<Node> = (0..4).map(|_| start_in(tempfile::tempdir().unwrap())).collect();
+    cluster_with(&[])
+}
+
+/// The same, with `more` options.
+pub(crate) fn cluster_with(more: &[&str]) -> Vec<Node> {
+    let start = |_| start_with(tempfile::tempdir().unwrap(), more).expect("a node");
+    let nodes: Vec<Node> = (0..4).map(start).collect();
     for (at, range) in ["0 5460", "5461 10922", "10923 16383"].iter().enumerate() {
         nodes[at].ok(&format!("cluster addslotsrange {range}"));
         nodes[at].ok(&format!("cluster set-config-epoch {}", at + 1));
     }
     let first = &nodes[0];
     for node in &nodes[1..] {
-        node.ok(&format!("cluster meet 127.0.0.1 {} {}", first.server.port, first.bus));
+        node.meet(first);
     }
     for node in &nodes {
         node.wait("cluster info", |text| {
@@ -122,6 +135,22 @@ fn redirections_follow_the_settings_at_once() {
         );
         assert_eq!(ask(&mut client, "set foo bar"), format!("MOVED 12182 {host}:{port}"));
     }
+}
+
+#[test]
+fn clients_are_told_the_port_that_is_announced_for_them_and_nodes_keep_to_the_real_one() {
+    let nodes = cluster();
+    nodes[0].ok("config set cluster-announce-client-port 6380");
+    nodes[1].wait("get hello", |text| text == "MOVED 866 127.0.0.1:6380");
+    assert!(nodes[1].ask("cluster nodes").contains(" 127.0.0.1:6380@"));
+    for line in ["cluster slots", "cluster shards"] {
+        assert!(nodes[1].ask(line).contains("Integer(6380)"), "{line}");
+    }
+    nodes[3].wait("cluster nodes", |text| text.contains(":6380@"));
+    let followed = format!("master_port:{}\r\n", nodes[0].server.port);
+    assert!(nodes[3].ask("info replication").contains(&followed));
+    nodes[0].ok("config set cluster-announce-client-port 0");
+    nodes[1].wait("get hello", |text| text.ends_with(&format!(":{}", nodes[0].server.port)));
 }
 
 #[test]

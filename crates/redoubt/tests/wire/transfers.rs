@@ -105,7 +105,7 @@ impl Node {
         (field("state"), field("message"))
     }
 
-    fn wait_for_transfer(&self, state: &str) {
+    pub(crate) fn wait_for_transfer(&self, state: &str) {
         wait_until(|| self.transfer().0 == state, || format!("not {state}: {:?}", self.transfer()));
     }
 

@@ -46,7 +46,12 @@ pub(super) struct Link {
 
 impl Link {
     /// Begins to connect; what is asked meanwhile waits.
-    pub(super) fn open(shared: &Shared, to: &HostPort, is_newer: bool) -> io::Result<Link> {
+    pub(super) fn open(
+        shared: &Shared,
+        to: &HostPort,
+        is_newer: bool,
+        db: u32,
+    ) -> io::Result<Link> {
         let settings = &shared.node.settings;
         let mut found = (to.host.as_str(), to.port).to_socket_addrs()?;
         let at = found.next().ok_or(io::ErrorKind::NotFound)?;
@@ -73,6 +78,11 @@ impl Link {
         }
         if is_newer {
             link.ask(b"*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n", Awaited::Login);
+        }
+        if db != 0 {
+            let mut select = Vec::new();
+            resp::command_into(&mut select, &["SELECT", &db.to_string()]);
+            link.ask(&select, Awaited::Login);
         }
         Ok(link)
     }

@@ -18,6 +18,8 @@ pub(super) struct Tail {
     /// What was read and is no whole command yet, from `at` on.
     input: Vec<u8>,
     at: Offset,
+    /// The database in which the log stands there.
+    db: u32,
 }
 
 impl Tail {
@@ -29,8 +31,10 @@ impl Tail {
                 break reader;
             }
         };
-        let at = reader.position();
-        Tail { reader, parser: Parser::new(), arguments: Arguments::new(), input: Vec::new(), at }
+        // What comes before that was written before anything was copied.
+        log.force_select();
+        let (at, arguments) = (reader.position(), Arguments::new());
+        Tail { reader, parser: Parser::new(), arguments, input: Vec::new(), at, db: 0 }
     }
 
     /// Up to where commands were read.
@@ -43,10 +47,10 @@ impl Tail {
         self.reader.lag() + self.input.len() as u64
     }
 
-    /// Reads some commands, with the place where each begins. Gives the bytes that were read.
+    /// Reads some commands, with the place where each begins and its database. Gives the bytes that were read.
     pub(super) fn read(
         &mut self,
-        mut each: impl FnMut(Offset, Request<'_>) -> Result<(), String>,
+        mut each: impl FnMut(Offset, u32, Request<'_>) -> Result<(), String>,
     ) -> Result<usize, String> {
         let read = self.reader.read(READ_BYTES_MAX, &mut self.input);
         let read = read.map_err(|error| error.to_string())?;
@@ -57,7 +61,13 @@ impl Tail {
             match parsed.map_err(|error| error.to_string())? {
                 Progress::Complete { consumed } => {
                     let (bytes, ranges) = (self.arguments.bytes(front), self.arguments.ranges());
-                    each(self.at, Request { bytes, ranges })?;
+                    let request = Request { bytes, ranges };
+                    if request.word(0).eq_ignore_ascii_case(b"select") {
+                        let db = std::str::from_utf8(request.word(1)).ok();
+                        self.db = db.and_then(|db| db.parse().ok()).ok_or("an odd SELECT")?;
+                    } else {
+                        each(self.at, self.db, request)?;
+                    }
                     (used, self.at) = (used + consumed, Offset(self.at.0 + consumed as u64));
                 }
                 Progress::Empty { consumed } => {

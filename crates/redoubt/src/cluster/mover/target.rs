@@ -4,6 +4,7 @@ use super::Shared;
 use base::RunId;
 use engine::slots::Parcel;
 use resp::Value;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use wireclient::{Address, Client, ClientError};
 
@@ -23,6 +24,9 @@ pub(super) struct Target {
     client: Client,
     /// Requests without an answer.
     awaited: usize,
+    /// The database of the next request, and all in which there were any.
+    db: u32,
+    dbs: BTreeSet<u32>,
 }
 
 impl Target {
@@ -43,11 +47,17 @@ impl Target {
             let user = (!user.is_empty()).then_some(user.as_str());
             client.log_in(user, &password).map_err(failed)?;
         }
-        Ok(Target { client, awaited: 0 })
+        Ok(Target { client, awaited: 0, db: 0, dbs: BTreeSet::new() })
     }
 
-    /// Sends a request whose answer says nothing but whether it went well.
-    pub(super) fn send<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<(), String> {
+    /// Sends a request for database `db` whose answer says nothing but whether it went well.
+    pub(super) fn send<A: AsRef<[u8]>>(&mut self, db: u32, words: &[A]) -> Result<(), String> {
+        self.dbs.insert(db);
+        if std::mem::replace(&mut self.db, db) != db {
+            // If the target has no such database, the move fails with that answer, and what has come is dropped.
+            self.client.send(&["SELECT", &db.to_string()]).map_err(lost)?;
+            self.awaited += 1;
+        }
         self.client.send(words).map_err(lost)?;
         self.awaited += 1;
         if self.awaited >= AHEAD_MAX { self.await_until(AHEAD_MAX / 2) } else { Ok(()) }
@@ -57,7 +67,16 @@ impl Target {
     pub(super) fn restore(&mut self, parcel: &Parcel) -> Result<(), String> {
         let at = parcel.expire_at.map_or(0, |at| at.0).to_string();
         let (key, payload) = (&*parcel.key, parcel.payload.as_slice());
-        self.send(&[&b"RESTORE"[..], key, at.as_bytes(), payload, b"REPLACE", b"ABSTTL"])
+        self.send(parcel.db, &[&b"RESTORE"[..], key, at.as_bytes(), payload, b"REPLACE", b"ABSTTL"])
+    }
+
+    /// Makes `parcels` all that the target has under the name `key`.
+    pub(super) fn replace(&mut self, key: &[u8], parcels: &[Parcel]) -> Result<(), String> {
+        let is_gone = |db: &u32| parcels.iter().all(|parcel| parcel.db != *db);
+        for db in self.dbs.iter().copied().filter(is_gone).collect::<Vec<_>>() {
+            self.send(db, &[&b"UNLINK"[..], key])?;
+        }
+        parcels.iter().try_for_each(|parcel| self.restore(parcel))
     }
 
     /// Waits until everything has gone well that was sent.
