@@ -14,7 +14,10 @@ use crate::machine::Sentinel;
 use base::Millis;
 
 /// Hello periods that another sentinel may name another primary before an election ends that.
-pub const DISPUTE_PUBLISH_PERIODS: u64 = 4;
+const DISPUTE_PUBLISH_PERIODS: u64 = 4;
+/// So many more for each sentinel with a smaller id. All learn of a dispute from one hello, or the next: if they asked at
+/// once, each would vote for itself, time after time, and the one that disputes votes for nobody.
+const TURN_PUBLISH_PERIODS: u64 = 2;
 
 impl Sentinel {
     /// Notes whether the sender of a hello names another primary than this sentinel in the same epoch.
@@ -34,11 +37,16 @@ impl Sentinel {
 
     /// Asks for votes if another sentinel has long named another primary, and ours takes writes.
     pub(crate) fn settle_disputes(&mut self, name: &str, now: Millis) {
-        let wait = Millis(self.periods.publish.0 * DISPUTE_PUBLISH_PERIODS);
         let Some(group) = self.groups.get(name) else { return };
+        let wait = || {
+            let before = group.sentinels.range(..self.my_id()).count() as u64;
+            Millis(
+                self.periods.publish.0 * (DISPUTE_PUBLISH_PERIODS + before * TURN_PUBLISH_PERIODS),
+            )
+        };
         let has_long_disputed = |&id: &InstanceId| {
             let disputes = self.at(id).peer().and_then(|facts| facts.disputes);
-            disputes.is_some_and(|(_, since)| now.since(since) > wait)
+            disputes.is_some_and(|(_, since)| now.since(since) > wait())
         };
         let Some(other) = group.sentinels.values().copied().find(has_long_disputed) else { return };
         let can_settle = group.failover.is_none()
