@@ -31,6 +31,8 @@ const TURN: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Bytes taken from the server at once.
 const READ_BYTES: usize = 256 << 10;
+/// A read that brings fewer has taken all that was there.
+const DRAINED_BYTES: usize = 16 << 10;
 
 /// How long a look at the cluster may take before the log is kept without.
 const LOOK_MAX: Millis = Millis(2_000);
@@ -133,6 +135,8 @@ pub(crate) struct Chain<'s> {
     /// When somebody had last looked at the cluster, for whom a part was kept.
     looked: Millis,
     told: told::Progress,
+    /// When this connection had brought what was missed before it, by the monotonic clock.
+    caught_up: Option<Millis>,
     /// How long, in all, there was no connection.
     lacked: Millis,
     /// Why there is none.
@@ -173,6 +177,7 @@ impl<'s> Chain<'s> {
             next_part: Millis(0),
             looked: Millis(0),
             told: told::Progress { name, ..told::Progress::default() },
+            caught_up: None,
             lacked: Millis(0),
             setback: String::new(),
             trouble: None,
@@ -236,17 +241,19 @@ impl<'s> Chain<'s> {
             Source::Shard(shard) => shard.looked(now),
         };
         let time = Millis(clock::unix().0 - now.since(by).0);
+        // What comes first on a connection is older than its arrival says.
+        let until = if self.caught_up.is_some_and(|at| at <= by) { time } else { self.told.until };
         let Some((part, bytes)) = current.log.part(by, time) else {
             // Nothing has changed, as far as one can hear.
             if self.machine.is_link_up() && self.trouble.is_none() {
-                (self.told.until, self.told.reach) = (time, current.log.reach());
+                (self.told.until, self.told.reach) = (until, current.log.reach());
             }
             return;
         };
         match self.store.put(&format!("{}/{part}", current.name), bytes) {
             Ok(()) => {
                 current.log.note(&part);
-                (self.told.until, self.told.reach) = (time, part.to);
+                (self.told.until, self.told.reach) = (until, part.to);
                 self.machine.applied(part.to);
                 self.trouble = None;
             }
@@ -355,7 +362,7 @@ impl<'s> Chain<'s> {
     }
 
     fn disconnect(&mut self) {
-        self.client = None;
+        (self.client, self.caught_up) = (None, None);
         if let Some(current) = &mut self.current {
             current.log.forget();
         }
@@ -419,6 +426,13 @@ impl<'s> Chain<'s> {
         };
         let read =
             client.set_read_timeout(Some(TURN)).and_then(|()| client.receive_raw(READ_BYTES));
+        let is_drained = match &read {
+            Ok(bytes) => bytes.len() < DRAINED_BYTES,
+            Err(error) => matches!(error, ClientError::TimedOut),
+        };
+        if is_drained && self.machine.is_link_up() {
+            self.caught_up.get_or_insert_with(clock::monotonic);
+        }
         match read {
             Ok(bytes) => {
                 self.told.heard = clock::monotonic();

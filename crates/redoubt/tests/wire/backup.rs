@@ -259,7 +259,10 @@ fn one_backup_follows_a_whole_cluster_and_its_slots() {
     let mut client = nodes[1].server.connect();
     let mut write = |value: &str| {
         for key in 0..KEYS {
-            client.call(&["set", &format!("k{key}"), value]);
+            assert_eq!(
+                client.call(&["set", &format!("k{key}"), value]),
+                Value::Simple("OK".into())
+            );
         }
     };
     let moved = |from: usize, to: usize, range: &str| {
