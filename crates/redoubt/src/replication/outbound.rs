@@ -122,7 +122,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
     while !shared.stopping.load(Ordering::Acquire) {
         shared.begin_turn();
         outbound.turn();
-        outbound.wait(SLEEP_MAX);
+        outbound.wait(outbound.publish_period());
     }
     let deadline = base::clock::monotonic() + STOP_MAX;
     while outbound.links().owe() && base::clock::monotonic() < deadline {

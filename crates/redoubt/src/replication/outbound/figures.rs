@@ -6,10 +6,20 @@ use engine::replication::ReplicaRow;
 use psync::primary::ReplicaState;
 use std::sync::atomic::Ordering;
 
+/// How closely `min-replicas-max-lag` is kept to. A replica has so much longer, too: one that acknowledges every second is a
+/// little late each time.
+const LAG_STEP: Millis = Millis(100);
+
 impl Outbound<'_> {
+    /// How long what is published may stand, unless it changes.
+    pub(super) fn publish_period(&self) -> Millis {
+        let writes_depend = self.good > 0 && self.node.settings.min_replicas_to_write.get() > 0;
+        if writes_depend { LAG_STEP } else { SLEEP_MAX }
+    }
+
     /// Tells the node what is known of the replicas.
     pub(super) fn publish(&mut self, now: Millis) {
-        if !self.changed && now.since(self.published) < SLEEP_MAX {
+        if !self.changed && now.since(self.published) < self.publish_period() {
             return;
         }
         (self.changed, self.published) = (false, now);
@@ -35,7 +45,7 @@ impl Outbound<'_> {
             offsets.sort_unstable_by(|a, b| b.cmp(a));
         }
         let max_lag = self.node.settings.min_replicas_max_lag.get().unsigned_abs() * 1000;
-        let good = self.machine.good_replicas(now, Millis(max_lag));
+        let good = self.machine.good_replicas(now, Millis(max_lag) + LAG_STEP);
         let heard = acked != self.acked || durable != self.durable;
         self.acked.clone_from(&acked);
         self.durable.clone_from(&durable);
