@@ -36,6 +36,8 @@ pub struct History {
     pub replid2: RunId,
     /// How many bytes of `replid2`'s history are also ours.
     pub second_offset: Option<Offset>,
+    /// `replid` began at a start with data from a file, not at a promotion.
+    pub is_reloaded: bool,
 }
 
 /// What a replica asks for.
@@ -86,14 +88,20 @@ pub enum FullReason {
 impl History {
     /// The history of a node without data, or of data that came whole: from a full sync, or from a file.
     pub const fn new(replid: RunId) -> History {
-        History { replid, replid2: RunId::zero(), second_offset: None }
+        History { replid, replid2: RunId::zero(), second_offset: None, is_reloaded: false }
     }
 
-    /// Begins the history `replid` at `at`, where the present one ends for us: at a promotion, and at a
-    /// start with data from a file, which may lack what came then. As long as nothing is written in the
+    /// Begins the history `replid` at `at`, where the present one ends for us. As long as nothing is written in the
     /// new one, it is the old that a replica asks to continue ([`History::resumable`]).
     pub fn shift(&mut self, at: Offset, replid: RunId) {
-        *self = History { replid, replid2: self.replid, second_offset: Some(at) };
+        *self =
+            History { replid, replid2: self.replid, second_offset: Some(at), is_reloaded: false };
+    }
+
+    /// As [`History::shift`], at a start with data from a file, which may lack what came behind `at`.
+    pub fn reload(&mut self, at: Offset, replid: RunId) {
+        self.shift(at, replid);
+        self.is_reloaded = true;
     }
 
     /// Our primary continues what we hold up to `end`, from there on under the name `replid`.

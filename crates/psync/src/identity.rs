@@ -8,14 +8,15 @@
 //! +OK redoubt-group-id G redoubt-node-id N redoubt-epoch E
 //! ```
 //!
-//! One whose history began with nothing, as it does at a start without data, adds `redoubt-from-scratch yes`.
+//! One whose history began with nothing, as it does at a start without data, adds `redoubt-from-scratch yes`; one whose
+//! history began at a start with a file that ended at offset N adds `redoubt-reloaded N`.
 //!
 //! Epochs count the primaries of a group, so they compare only within one group.
 
 use crate::encode::{command, integer};
 use crate::history::History;
 use crate::stream_sum::{self, StreamSum};
-use base::{NodeId, RunId};
+use base::{NodeId, Offset, RunId};
 
 /// The identity of a node in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,12 +40,15 @@ pub struct PeerIdentity {
     pub epoch: Option<u64>,
     /// The peer has begun its history without data: it continues no other.
     pub is_from_scratch: bool,
+    /// The peer has begun its history at a start, with a file that ended here.
+    pub reloaded: Option<Offset>,
 }
 
 const GROUP: &str = "redoubt-group-id";
 const NODE: &str = "redoubt-node-id";
 const EPOCH: &str = "redoubt-epoch";
 const FROM_SCRATCH: &str = "redoubt-from-scratch";
+const RELOADED: &str = "redoubt-reloaded";
 
 impl Identity {
     /// Appends the REPLCONF that tells this identity, and the sums of the stream that is held.
@@ -63,8 +67,11 @@ impl Identity {
     /// The answer to such a REPLCONF, without its `+` and line end. `led` is the history of a node that is a primary.
     pub fn answer(&self, led: Option<&History>) -> String {
         let told = format!("OK {GROUP} {} {NODE} {} {EPOCH} {}", self.group, self.node, self.epoch);
-        let is_from_scratch = led.is_some_and(|history| history.second_offset.is_none());
-        if is_from_scratch { format!("{told} {FROM_SCRATCH} yes") } else { told }
+        match led.map(|history| (history.second_offset, history.is_reloaded)) {
+            Some((None, _)) => format!("{told} {FROM_SCRATCH} yes"),
+            Some((Some(end), true)) => format!("{told} {RELOADED} {end}"),
+            _ => told,
+        }
     }
 
     /// The identity of this node once its data is that of `peer`: it belongs to that one's group.
@@ -97,13 +104,12 @@ impl PeerIdentity {
 
     /// Takes over one field. A malformed value leaves it as it was.
     pub(crate) fn set(&mut self, option: &str, value: &[u8]) {
+        let number = || integer(value).and_then(|number| u64::try_from(number).ok());
         match option {
             GROUP => self.group = RunId::parse(value).or(self.group),
             NODE => self.node = RunId::parse(value).or(self.node),
-            EPOCH => {
-                let epoch = integer(value).and_then(|epoch| u64::try_from(epoch).ok());
-                self.epoch = epoch.or(self.epoch);
-            }
+            EPOCH => self.epoch = number().or(self.epoch),
+            RELOADED => self.reloaded = number().map(Offset).or(self.reloaded),
             FROM_SCRATCH => self.is_from_scratch = value == b"yes",
             _ => {}
         }
@@ -131,17 +137,23 @@ mod tests {
         let (group, node) =
             (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
         let identity = Identity { group, node, epoch: 7 };
-        let (first, mut promoted) = (History::new(group), History::new(group));
-        promoted.shift(base::Offset(5), node);
-        for (led, is_from_scratch) in
-            [(None, false), (Some(&promoted), false), (Some(&first), true)]
-        {
+        let [first, mut promoted, mut restarted] = [History::new(group); 3];
+        restarted.reload(Offset(4), node);
+        promoted.reload(Offset(4), group);
+        promoted.shift(Offset(5), node);
+        for (led, is_from_scratch, reloaded) in [
+            (None, false, None),
+            (Some(&promoted), false, None),
+            (Some(&first), true, None),
+            (Some(&restarted), false, Some(Offset(4))),
+        ] {
             let line = format!("+{}", identity.answer(led));
             let told = PeerIdentity {
                 group: Some(group),
                 node: Some(node),
                 epoch: Some(7),
                 is_from_scratch,
+                reloaded,
             };
             assert_eq!(PeerIdentity::parse_answer(line.as_bytes()), Some(told));
         }
@@ -183,7 +195,7 @@ mod tests {
         let (a, b) = (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
         let ours = Identity { group: a, node: a, epoch: 5 };
         let peer = |group| {
-            Some(PeerIdentity { group, node: Some(b), epoch: Some(3), is_from_scratch: false })
+            Some(PeerIdentity { group, node: Some(b), epoch: Some(3), ..PeerIdentity::default() })
         };
         assert_eq!(ours.joined(peer(Some(b))), Identity { group: b, node: a, epoch: 3 });
         for same in [None, peer(None), peer(Some(a))] {

@@ -578,6 +578,32 @@ fn a_new_primary_that_has_lost_its_data_does_not_empty_who_has_yet_to_reach_it()
 }
 
 #[test]
+fn a_primary_that_has_started_from_an_older_file_is_refused_however_far_it_has_come() {
+    let other = &*"e".repeat(40);
+    let whole = Some(Resume { replid: id(REPLID), applied: Offset(10) });
+    for (resume, told, replid, refused) in [
+        (whole, "1 redoubt-reloaded 9", other, true),
+        (whole, "1 redoubt-reloaded 10", other, false),
+        // It was promoted, or somebody has restored it.
+        (whole, "1", other, false),
+        (whole, "2 redoubt-reloaded 9", other, false),
+        // We have followed it since its start, or our data are damaged.
+        (whole, "1 redoubt-reloaded 9", REPLID, false),
+        (None, "1 redoubt-reloaded 9", other, false),
+    ] {
+        let settings = ReplicaSettings { identity: Some(identity('a', 1)), ..settings() };
+        let mut driven = Driven::following(settings, resume);
+        driven.machine.set_holds_data(true);
+        let told = format!("+OK redoubt-group-id {} redoubt-epoch {told}\r\n", "a".repeat(40));
+        let did = driven
+            .hear(&format!("+PONG\r\n+OK\r\n{ACCEPTED}{told}+FULLRESYNC {replid} 1000\r\n$3\r\n"));
+        let is_refused =
+            did.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
+        assert_eq!(is_refused, refused, "{told} {replid}");
+    }
+}
+
+#[test]
 fn a_newer_epoch_is_made_durable_before_the_stream_is_applied() {
     let settings = ReplicaSettings { identity: Some(identity('a', 5)), ..settings() };
     let resume = Some(Resume { replid: id(REPLID), applied: Offset(10) });

@@ -15,7 +15,7 @@
 //! and loses the dataset. Likewise a replica that was restarted, and whose link was not up since then, is
 //! left out for a while if one whose link was up holds more, or is silent and may hold more.
 
-use crate::group::Group;
+use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId, Role};
 use crate::machine::Sentinel;
 use base::{Millis, RunId};
@@ -126,7 +126,10 @@ impl Sentinel {
             [present, left] if !holds(present) && holds(left) => member.second_repl_offset,
             _ => None,
         };
-        let end = self.members(group).filter_map(left_at).min();
+        // Where a primary has left it that is replaced for what it has lost, the group's history goes on.
+        let has_lost =
+            |member: &Instance| member.is_primary() && group.reboot == Some(Reboot::Poorer);
+        let end = self.members(group).filter(|member| !has_lost(member)).filter_map(left_at).min();
         end.map_or(offset, |end| offset.min(end.saturating_sub(1)))
     }
 }

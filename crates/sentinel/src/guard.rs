@@ -7,6 +7,7 @@
 //! their usual way, if a healthy replica that may be promoted does not follow its history and has **both** a
 //! higher offset and more keys. Servers that tell their epochs are compared by these and the offset
 //! alone; one whose history began with nothing, and that nobody follows yet, has less than any replica with keys.
+//! Nor does what one was written since its start count while nobody follows it, for [`ALONE_MAX_SECONDS`].
 //! The guard is on for every server, stock ones too, because it acts only when that replica
 //! has something to save; a primary that reloaded its data has as many keys and keeps its office.
 //!
@@ -26,6 +27,9 @@ use base::Millis;
 pub const JUDGE_WAIT_MS: u64 = 1_000;
 /// How long a loading primary is given before the wait is taken up again.
 pub const LOADING_WAIT_MAX_MS: u64 = 60_000;
+/// What a restarted primary has taken alone in so long is given up for what it has lost, as that of one that was cut off. If
+/// it has served for longer, its replicas may have been away for days: the greater amount is kept.
+pub const ALONE_MAX_SECONDS: u64 = 60;
 
 impl Sentinel {
     /// Decides about a primary that was seen to have been restarted.
@@ -70,15 +74,17 @@ impl Sentinel {
         let (primary, replica) = (self.at(group.primary), self.at(id));
         // A link to the process that has gone may look open for long.
         let is_in_step = |other: &Instance| other.replids.first() == primary.replids.first();
-        // It has kept the epoch in which it was promoted, and nothing else; what it counts was written since.
-        let has_lost_all = primary.replids.len() == 1
-            && primary.kin.is_some()
+        let is_alone = primary.kin.is_some()
             && primary.kin == replica.kin
-            && replica.keys > 0
             && !group.replicas.values().any(|&other| is_in_step(self.at(other)));
+        // It has kept the epoch in which it was promoted, and nothing else; what it counts was written since.
+        let has_lost_all = is_alone && primary.replids.len() == 1 && replica.keys > 0;
+        let is_young = primary.uptime_seconds.is_some_and(|seconds| seconds < ALONE_MAX_SECONDS);
+        let loaded = primary.second_repl_offset.filter(|_| is_alone && is_young);
+        let counted = loaded.map_or(primary.stream_offset, |next| next.saturating_sub(1));
         replica.replica().is_some_and(|facts| {
             let is_further = replica.epoch >= primary.epoch
-                && facts.offset > primary.stream_offset
+                && facts.offset > counted
                 && (replica.keys > primary.keys || replica.epoch.is_some());
             replica.down_since.is_none()
                 && facts.priority != 0

@@ -12,6 +12,7 @@ use base::host_port::{HostPort, parse_host, parse_port};
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) run_id: Option<RunId>,
+    pub(crate) uptime_seconds: Option<u64>,
     pub(crate) role: Option<Role>,
     /// Replicas a primary lists.
     pub(crate) replicas: Vec<HostPort>,
@@ -51,6 +52,7 @@ pub(crate) fn parse(text: &[u8]) -> Report {
 fn read_field(report: &mut Report, field: &[u8], value: &[u8]) {
     match field {
         b"run_id" => report.run_id = RunId::parse(value),
+        b"uptime_in_seconds" => report.uptime_seconds = text_number(value),
         b"role" => {
             report.role = match value {
                 b"master" => Some(Role::Primary),

@@ -165,6 +165,8 @@ pub(crate) struct Instance {
     pub(crate) info_at: Option<Millis>,
     pub(crate) info_sent: Option<Millis>,
     pub(crate) info: Vec<u8>,
+    /// For how long its process had run then.
+    pub(crate) uptime_seconds: Option<u64>,
     /// The histories it holds, the present one first, as INFO last gave them.
     pub(crate) replids: Vec<RunId>,
     /// The first offset at which the second of them is another's, if it has one.
@@ -211,6 +213,7 @@ impl Instance {
             info_at: None,
             info_sent: None,
             info: Vec::new(),
+            uptime_seconds: None,
             replids: Vec::new(),
             second_repl_offset: None,
             kin: None,

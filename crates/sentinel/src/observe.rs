@@ -27,7 +27,7 @@ impl Sentinel {
         instance.info = text[..text.len().min(INFO_BYTES_MAX)].to_vec();
         instance.info_at = instance.info_sent;
         instance.keys = report.keys;
-        instance.loading = report.loading;
+        (instance.loading, instance.uptime_seconds) = (report.loading, report.uptime_seconds);
         instance.replids.clone_from(&report.replids);
         instance.second_repl_offset = report.second_repl_offset;
         (instance.kin, instance.epoch) = (report.group, report.epoch);

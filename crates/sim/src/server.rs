@@ -65,6 +65,7 @@ pub(crate) struct Session {
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) run_id: RunId,
+    pub(crate) started: Millis,
     pub(crate) keys: Keys,
     pub(crate) digest: u64,
     pub(crate) log: Arc<Log>,
@@ -97,6 +98,7 @@ impl Server {
         let history = History::new(RunId::zero());
         Server {
             run_id: RunId::zero(),
+            started: Millis(0),
             keys: Keys::new(),
             digest: EMPTY_DIGEST,
             log: Log::new(Offset(0)),
@@ -178,14 +180,14 @@ impl World {
         let run_id = RunId::generate(&mut self.random);
         let fresh = RunId::generate(&mut self.random);
         let mut server = Server::dead();
-        server.run_id = run_id;
+        (server.run_id, server.started) = (run_id, self.time_at(node));
         server.history = History::new(fresh);
         if let Some(saved) = &self.nodes[node].disk.snapshot {
             server.keys = saved.keys.clone();
             server.digest = saved.digest;
             server.log = Log::new(saved.offset);
             server.history = History::new(saved.replid);
-            server.history.shift(saved.offset, fresh);
+            server.history.reload(saved.offset, fresh);
         }
         server.log.retain(self.setup.backlog_bytes);
         let settings = self.primary_settings(node);
@@ -340,7 +342,8 @@ impl World {
     /// INFO: the fields that sentinels and starting nodes read.
     pub(crate) fn info(&self, node: usize) -> String {
         let server = &self.nodes[node].server;
-        let mut text = format!("run_id:{}\r\nloading:0\r\n", server.run_id);
+        let (run_id, uptime) = (server.run_id, self.time_at(node).since(server.started).0 / 1000);
+        let mut text = format!("run_id:{run_id}\r\nuptime_in_seconds:{uptime}\r\nloading:0\r\n");
         if let Some(primary) = server.follows {
             let facts = server.replica.facts(self.time_at(node));
             let up = server.replica.is_link_up();

@@ -271,10 +271,19 @@ impl Replica {
         if ours.is_newer_than(peer) {
             return Some(Fault::OlderPrimary { ours: ours.epoch, theirs: peer.epoch.unwrap_or(0) });
         }
-        // It has lost all its data, whatever its epoch is, and however much was written to it since. Data of ours that
-        // belong to no history, since they are damaged, say nothing against it.
+        // Data of ours that belong to no history, since they are damaged, say nothing against it.
         let is_another = self.resume.is_some_and(|resume| resume.replid != replid);
-        (peer.group == Some(ours.group) && peer.is_from_scratch && is_another).then_some(poorer)
+        if peer.group != Some(ours.group) || !is_another {
+            return None;
+        }
+        // What was written to it since its start does not make up for what it has lost. Of an earlier epoch we may hold
+        // what nobody else ever had.
+        match peer.reloaded {
+            Some(theirs) if theirs < held && peer.epoch == Some(ours.epoch) => {
+                Some(Fault::PoorerPrimary { ours: held, theirs })
+            }
+            _ => peer.is_from_scratch.then_some(poorer),
+        }
     }
 
     fn take_continue(&mut self, now: Millis, id: Option<&[u8]>, line: &[u8]) -> Result<(), Fault> {

@@ -155,7 +155,7 @@ fn prepare_history(node: &Node, identity: &Identity) {
     state.group = identity.group;
     if state.link.ever_synced {
         let mut random = base::random::Random::from_system();
-        state.history.shift(node.log.end(), base::RunId::generate(&mut random));
+        state.history.reload(node.log.end(), base::RunId::generate(&mut random));
         node.log.retain(settings::backlog_bytes(node));
     }
 }

@@ -1,7 +1,7 @@
-//! Groups of servers that are their own sentinels: a primary that stands still for a while, and one that is stopped.
+//! Groups of servers that are their own sentinels: a primary that stands still for a while, is restarted, or is stopped.
 
 use crate::failover::{count_up, number};
-use crate::server::{Client, Server, request, wait_until};
+use crate::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::AtomicBool;
@@ -70,6 +70,32 @@ fn a_primary_that_was_replaced_in_its_sleep_acknowledges_nothing_when_it_wakes()
     let new = if is_primary(&second) { &second } else { &third };
     new.wait_for_info("connected_slaves", 2);
     assert_eq!(new.info("sync_full"), 0);
+}
+
+#[test]
+fn a_primary_that_starts_from_an_older_snapshot_is_replaced_though_it_has_outgrown_its_replica() {
+    let old = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let (port, sentinel) = (old.port.to_string(), free_port());
+    let watches = ["--sentinel-port", &sentinel.to_string(), "--replicaof", "127.0.0.1", &port];
+    let replica = Server::start(&watches);
+    let mut client = old.connect();
+    old.wait_for_info("connected_slaves", 1);
+    for line in ["set saved 1", "save", "set replicated 1"] {
+        assert_eq!(ask(&mut client, line), "OK");
+    }
+    assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+    let mut sentinel = Client::new(TcpStream::connect(("127.0.0.1", sentinel)).unwrap());
+    assert_eq!(ask(&mut sentinel, &format!("sentinel monitor g 127.0.0.1 {port} 1")), "OK");
+    let knows = || sentinel.call(&["sentinel", "replicas", "g"]) != Value::Array(Vec::new());
+    wait_until(knows, || "no replica is known".to_owned());
+    replica.freeze();
+    let options = ["--port", &port, "--repl-diskless-sync-delay", "0"];
+    let old = Server::start_in(old.kill(), &options).unwrap();
+    old.connect().fill(1_000);
+    replica.signal("CONT");
+    wait_until(|| is_primary(&replica), || "no failover".to_owned());
+    wait_until(|| !is_primary(&old), || "it goes on".to_owned());
+    assert_eq!(ask(&mut replica.connect(), "get replicated"), "1");
 }
 
 #[test]

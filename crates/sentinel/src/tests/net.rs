@@ -23,6 +23,7 @@ pub struct Server {
     /// It loads its data: answers INFO and nothing else.
     pub loads: bool,
     pub run_id: RunId,
+    pub uptime_seconds: u64,
     /// The port of the primary it follows; `None` for a primary.
     pub follows: Option<u16>,
     pub offset: u64,
@@ -467,6 +468,7 @@ impl Net {
             "master_replid:{}\r\nmaster_repl_offset:{}\r\ndb0:keys={},expires=0\r\n",
             server.replid, server.offset, server.keys
         );
+        let _ = write!(text, "uptime_in_seconds:{}\r\n", server.uptime_seconds);
         if let Some((group, epoch)) = server.identity {
             let _ = write!(text, "redoubt_group_id:{group}\r\nredoubt_epoch:{epoch}\r\n");
         }
@@ -505,6 +507,7 @@ fn server(random: &mut Random, replid: RunId, follows: Option<u16>) -> Server {
         paused: false,
         loads: false,
         run_id: RunId::generate(random),
+        uptime_seconds: 0,
         follows,
         offset: 100,
         keys: 10,

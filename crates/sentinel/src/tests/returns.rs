@@ -3,6 +3,7 @@
 use super::net::Net;
 use super::settled;
 use crate::choose::{ABSENCE_MAX_MS, RETURN_MAX_MS};
+use crate::guard::ALONE_MAX_SECONDS;
 use base::{Millis, RunId};
 
 /// A group of a primary on port 1 and replicas on 2 and 3, and one on 4 that was replaced long ago,
@@ -207,5 +208,33 @@ fn a_primary_that_has_begun_with_nothing_is_poorer_whatever_its_epoch_and_offset
         (back.identity, back.replid, back.offset) = (Some((group, 2)), replid, 9_999);
         back.second = continues.then_some((before, 1));
         assert_eq!(net.run_until(20_000, |net| net.moved_from(1)), is_replaced);
+    }
+}
+
+/// The replicas hold 200 and 300 bytes. The primary was started with a file of `loaded`, and has come to 1,000 alone.
+#[test]
+fn what_a_restarted_primary_has_taken_alone_counts_only_after_a_while() {
+    let id = |digit| RunId::parse(&[digit; 40]).unwrap();
+    for (loaded, uptime_seconds, epoch, primary) in [
+        (100, ALONE_MAX_SECONDS - 1, 1, 3),
+        (100, ALONE_MAX_SECONDS, 1, 1),
+        (300, 0, 1, 1),
+        // Somebody has restored it.
+        (100, 0, 2, 1),
+    ] {
+        let mut net = settled(41, 3, 2);
+        let (old, now) = (net.servers[&1].replid, net.now);
+        for (port, offset, priority) in [(2, 200, 1), (3, 300, 100)] {
+            let replica = net.servers.get_mut(&port).unwrap();
+            (replica.offset, replica.priority) = (offset, priority);
+            (replica.identity, replica.synced_at) = (Some((id(b'a'), 1)), now + Millis(60_000));
+        }
+        net.kill(1);
+        net.restart(1);
+        let server = net.servers.get_mut(&1).unwrap();
+        (server.replid, server.second, server.offset) = (id(b'f'), Some((old, loaded + 1)), 1_000);
+        (server.identity, server.uptime_seconds) = (Some((id(b'a'), epoch)), uptime_seconds);
+        net.run(15_000);
+        assert_eq!(net.primary_seen_by(0), primary, "{loaded} {uptime_seconds} {epoch}");
     }
 }
