@@ -9,6 +9,7 @@
 
 use crate::archive::{self, Backup, CRC, Snapshot};
 use crate::log::Log;
+use crate::mark::Marker;
 use crate::progress::Progress;
 use crate::store::{Store, Upload};
 use crate::told;
@@ -31,8 +32,6 @@ const TURN: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Bytes taken from the server at once.
 const READ_BYTES: usize = 256 << 10;
-/// A read that brings fewer has taken all that was there.
-const DRAINED_BYTES: usize = 16 << 10;
 
 /// How long a look at the cluster may take before the log is kept without.
 const LOOK_MAX: Millis = Millis(2_000);
@@ -81,7 +80,7 @@ impl Shard {
     }
 
     /// A connection to one of its servers. One that has gone to another shard has another history.
-    fn open(&self, way: &Way) -> Result<Client, String> {
+    fn open(&self, way: &Way) -> Result<(HostPort, Client), String> {
         let Place { servers, history } = self.place.lock().clone();
         let mut reason = "nobody has its slots".to_owned();
         for server in servers {
@@ -93,7 +92,7 @@ impl Shard {
                 Ok((client, told)) => {
                     let text = told.as_text().or(told.as_error()).unwrap_or_default();
                     if info::field(&text, "master_replid") == Some(&history) {
-                        return Ok(client);
+                        return Ok((server, client));
                     }
                     reason = format!("{server} is not in step with the shard's primary");
                 }
@@ -135,8 +134,8 @@ pub(crate) struct Chain<'s> {
     /// When somebody had last looked at the cluster, for whom a part was kept.
     looked: Millis,
     told: told::Progress,
-    /// When this connection had brought what was missed before it, by the monotonic clock.
-    caught_up: Option<Millis>,
+    /// Who asks the server of the connection how far it has come.
+    marker: Option<Marker>,
     /// How long, in all, there was no connection.
     lacked: Millis,
     /// Why there is none.
@@ -177,7 +176,7 @@ impl<'s> Chain<'s> {
             next_part: Millis(0),
             looked: Millis(0),
             told: told::Progress { name, ..told::Progress::default() },
-            caught_up: None,
+            marker: None,
             lacked: Millis(0),
             setback: String::new(),
             trouble: None,
@@ -224,6 +223,9 @@ impl<'s> Chain<'s> {
         if now >= self.next_part || (is_released && self.trouble.is_none()) {
             (self.next_part, self.looked) = (now + KEEP_EVERY, looked);
             self.keep_log();
+            if let Some(marker) = self.marker.as_mut().filter(|_| self.machine.is_link_up()) {
+                marker.ask(&self.way);
+            }
         }
         self.read();
         if self.client.is_none() {
@@ -241,19 +243,18 @@ impl<'s> Chain<'s> {
             Source::Shard(shard) => shard.looked(now),
         };
         let time = Millis(clock::unix().0 - now.since(by).0);
-        // What comes first on a connection is older than its arrival says.
-        let until = if self.caught_up.is_some_and(|at| at <= by) { time } else { self.told.until };
         let Some((part, bytes)) = current.log.part(by, time) else {
             // Nothing has changed, as far as one can hear.
             if self.machine.is_link_up() && self.trouble.is_none() {
-                (self.told.until, self.told.reach) = (until, current.log.reach());
+                let reach = current.log.reach();
+                self.note_kept(time, reach);
             }
             return;
         };
         match self.store.put(&format!("{}/{part}", current.name), bytes) {
             Ok(()) => {
                 current.log.note(&part);
-                (self.told.until, self.told.reach) = (until, part.to);
+                self.note_kept(time, part.to);
                 self.machine.applied(part.to);
                 self.trouble = None;
             }
@@ -266,6 +267,14 @@ impl<'s> Chain<'s> {
                     self.trouble = Some(text);
                 }
             }
+        }
+    }
+
+    /// What had come by the Unix time `time` is kept, up to `reach`.
+    fn note_kept(&mut self, time: Millis, reach: Offset) {
+        self.told.reach = reach;
+        if let Some(asked) = self.marker.as_mut().and_then(|marker| marker.pass(reach)) {
+            self.told.until = asked.min(time);
         }
     }
 
@@ -323,8 +332,8 @@ impl<'s> Chain<'s> {
     fn connect(&mut self, now: Millis) {
         self.disconnect();
         match self.find() {
-            Ok(client) => {
-                self.client = Some(client);
+            Ok((server, client)) => {
+                (self.client, self.marker) = (Some(client), Some(Marker::new(server)));
                 self.machine.handle_connected(now);
             }
             Err(reason) => self.machine.handle_closed(now, &reason),
@@ -332,7 +341,7 @@ impl<'s> Chain<'s> {
     }
 
     /// A connection to the first of the group's servers that answers; else why the last does not.
-    fn find(&mut self) -> Result<Client, String> {
+    fn find(&mut self) -> Result<(HostPort, Client), String> {
         if let Source::Shard(shard) = &self.source {
             return shard.open(&self.way);
         }
@@ -350,11 +359,11 @@ impl<'s> Chain<'s> {
         Err(reason)
     }
 
-    fn open(&self) -> Result<Client, String> {
+    fn open(&self) -> Result<(HostPort, Client), String> {
         let mut reason = String::new();
         for server in &self.servers {
             match self.way.connect(server, PATIENCE) {
-                Ok(client) => return Ok(client),
+                Ok(client) => return Ok((server.clone(), client)),
                 Err(error) => reason = format!("{server}: {error}"),
             }
         }
@@ -362,7 +371,7 @@ impl<'s> Chain<'s> {
     }
 
     fn disconnect(&mut self) {
-        (self.client, self.caught_up) = (None, None);
+        (self.client, self.marker) = (None, None);
         if let Some(current) = &mut self.current {
             current.log.forget();
         }
@@ -426,13 +435,6 @@ impl<'s> Chain<'s> {
         };
         let read =
             client.set_read_timeout(Some(TURN)).and_then(|()| client.receive_raw(READ_BYTES));
-        let is_drained = match &read {
-            Ok(bytes) => bytes.len() < DRAINED_BYTES,
-            Err(error) => matches!(error, ClientError::TimedOut),
-        };
-        if is_drained && self.machine.is_link_up() {
-            self.caught_up.get_or_insert_with(clock::monotonic);
-        }
         match read {
             Ok(bytes) => {
                 self.told.heard = clock::monotonic();

@@ -14,6 +14,7 @@ mod cluster;
 mod gather;
 mod log;
 mod maps;
+mod mark;
 mod options;
 mod progress;
 mod restore;

@@ -190,6 +190,33 @@ fn prometheus_is_told_up_to_when_everything_is_kept() {
 }
 
 #[test]
+fn what_was_missed_is_kept_when_a_later_second_is_told() {
+    const KEYS: usize = 2_000;
+    let server = Server::start(&["--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"]);
+    let store = tempfile::tempdir().unwrap();
+    let (address, port) = (format!("127.0.0.1:{}", server.port), free_port());
+    let words = ["run", &address, "--listen", &port.to_string()];
+    let keeper = Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
+    let now_s = || base::clock::unix().0 / 1000;
+    let began_s = now_s();
+    wait_until(|| kept_s(port) > Some(began_s), || "there is no snapshot".to_owned());
+    keeper.signal("STOP");
+    let mut client = server.connect();
+    assert_eq!(client.call(&["client", "kill", "type", "replica"]), Value::Integer(1));
+    let value = "v".repeat(10_000);
+    for key in 0..KEYS {
+        client.call(&["set", &key.to_string(), &value]);
+    }
+    let written_s = now_s();
+    wait_until(|| now_s() > written_s + 1, || "time stands still".to_owned());
+    keeper.signal("CONT");
+    wait_until(|| kept_s(port) > Some(written_s), || "it does not go on".to_owned());
+    drop(keeper);
+    let verified = backup(&["verify"], store.path());
+    assert!(verified.contains(&format!("{KEYS} keys")), "{verified}");
+}
+
+#[test]
 fn a_group_that_runs_takes_a_backup_and_its_replicas_follow() {
     let options = ["--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"];
     let source = Server::start(&options);
