@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
@@ -18,6 +18,8 @@ use std::{process, thread};
 
 /// How long programs may take to end when the task itself is told to.
 const INTERRUPT_MS: u64 = 5_000;
+/// How long the threads of one may take to stop.
+const STOP_MS: u64 = 5_000;
 /// How long a program may take to end after SIGTERM.
 const END_MS: u64 = 15_000;
 
@@ -152,16 +154,30 @@ impl Drop for Process {
     }
 }
 
-/// Sends `signal` to the process with this id. True if there is one.
+/// Sends `signal` to the process with this id. True if there is one. After STOP none of its threads runs any more.
 pub fn signal_process(id: i32, signal: Signal) -> bool {
-    Pid::from_raw(id).is_some_and(|pid| kill_process(pid, signal).is_ok())
+    let is_sent = Pid::from_raw(id).is_some_and(|pid| kill_process(pid, signal).is_ok());
+    if is_sent && signal == Signal::STOP {
+        // On a busy machine they go on for a while, and answer what was meant to wait in their sockets.
+        let _ = wait::closely("a stop", STOP_MS, || stands_still(id).then_some(()));
+    }
+    is_sent
+}
+
+fn stands_still(id: i32) -> bool {
+    let mut threads = fs::read_dir(format!("/proc/{id}/task")).into_iter().flatten().flatten();
+    threads.all(|thread| state(&thread.path()).is_none_or(|state| "TZ".contains(state)))
+}
+
+/// The letter for the state of the process or thread whose folder in /proc this is.
+fn state(folder: &Path) -> Option<char> {
+    let stat = fs::read_to_string(folder.join("stat")).ok()?;
+    stat.rsplit(')').next()?.trim_start().chars().next()
 }
 
 /// Whether there is a process with this id that is not a zombie.
 pub fn is_alive(id: i32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
-    let state = stat.rsplit(')').next().unwrap_or_default().trim_start();
-    !state.is_empty() && !state.starts_with('Z')
+    state(Path::new(&format!("/proc/{id}"))).is_some_and(|state| state != 'Z')
 }
 
 fn signal_group(group: i32, signal: Signal) {
