@@ -3,6 +3,8 @@
 //!
 //! What concerns the cluster itself is answered by its machine (`cluster`), which the program drives.
 
+#[cfg(test)]
+mod compatibility_tests;
 mod keys;
 #[cfg(test)]
 mod node_tests;

@@ -78,6 +78,8 @@ pub struct ClientInfo {
     pub no_touch: AtomicBool,
     /// READONLY: it reads from replicas of a cluster.
     pub reads_replicas: AtomicBool,
+    /// A cluster would refuse the request that it runs.
+    pub(crate) is_incompatible: AtomicBool,
     /// CLIENT CAPA REDIRECT: a replica sends it to its primary.
     pub follows_primary: AtomicBool,
     pub monitors: AtomicBool,
@@ -218,6 +220,7 @@ impl Clients {
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             reads_replicas: AtomicBool::new(false),
+            is_incompatible: AtomicBool::new(false),
             follows_primary: AtomicBool::new(false),
             monitors: AtomicBool::new(false),
             maintenance: AtomicU8::new(0),

@@ -380,6 +380,8 @@ impl Node {
         self.notes.set(notes::HOT_KEYS, self.hotkeys.is_active());
         let counts_slots = self.slots.is_on() && settings.cluster_slot_stats_enabled.get();
         self.notes.set(notes::SLOTS, counts_slots);
+        let examines = !self.slots.is_on() && settings.cluster_compatibility_sample_ratio.get() > 0;
+        self.notes.set(notes::COMPATIBILITY, examines);
         self.tracking.limit(&self.settings, &self.clients, &self.loops);
         let mut before = self.shut.load(Ordering::Acquire);
         loop {

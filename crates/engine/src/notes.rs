@@ -14,6 +14,10 @@ pub(crate) const PANICS: u8 = 8;
 pub(crate) const HOT_KEYS: u8 = 16;
 /// It is noted by their slots (`cluster-slot-stats-enabled`).
 pub(crate) const SLOTS: u8 = 32;
+/// What a cluster would refuse is noted (`cluster-compatibility-sample-ratio`).
+pub(crate) const COMPATIBILITY: u8 = 64;
+/// Those for which each command that has run is looked at.
+pub(crate) const OF_COMMANDS: u8 = HOT_KEYS | SLOTS | COMPATIBILITY;
 
 /// What is noted at present, as bits.
 #[derive(Debug, Default)]

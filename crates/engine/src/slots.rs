@@ -5,9 +5,10 @@
 //! cannot know which keys are here; that is looked up under their locks (`pipeline/open_slots.rs`), and so is the table
 //! itself while it is exchanged.
 //!
-//! A server that is no part of a cluster has this gate open, and nothing here is asked.
+//! A server that is no part of a cluster has this gate open.
 
 mod change;
+mod compatibility;
 mod parcels;
 mod program;
 mod stage;

@@ -131,6 +131,8 @@ pub struct Stats {
     pub sync_partial_err: AtomicU64,
     /// Replicas that held another stream than this node under the same name.
     pub sync_diverged: AtomicU64,
+    /// Operations that a cluster would refuse, in hundredths: each adds the share that is asked for.
+    pub cluster_incompatible_percent: AtomicU64,
     pub repl_bytes_in: AtomicU64,
     pub repl_bytes_out: AtomicU64,
     pub query_buffer_limit_disconnections: AtomicU64,
@@ -170,6 +172,7 @@ impl Default for Stats {
             sync_partial_ok: AtomicU64::new(0),
             sync_partial_err: AtomicU64::new(0),
             sync_diverged: AtomicU64::new(0),
+            cluster_incompatible_percent: AtomicU64::new(0),
             repl_bytes_in: AtomicU64::new(0),
             repl_bytes_out: AtomicU64::new(0),
             query_buffer_limit_disconnections: AtomicU64::new(0),
@@ -292,6 +295,7 @@ impl Stats {
             &self.sync_partial_ok,
             &self.sync_partial_err,
             &self.sync_diverged,
+            &self.cluster_incompatible_percent,
             &self.repl_bytes_in,
             &self.repl_bytes_out,
             &self.query_buffer_limit_disconnections,

@@ -41,12 +41,13 @@ pub(super) fn refuse_in_cluster(cx: &Context<'_>, what: &str) -> CommandResult {
     if cx.node.slots.is_on() {
         return Err(CommandError::Text(format!("ERR {what} is not allowed in cluster mode")));
     }
+    cx.node.mark_incompatible(cx.session);
     Ok(())
 }
 
 /// Refuses what a cluster does not have whose nodes have one database.
 pub(crate) fn refuse_with_one_database(cx: &Context<'_>, what: &str) -> CommandResult {
-    if cx.node.databases() > 1 { Ok(()) } else { refuse_in_cluster(cx, what) }
+    if cx.node.settings.cluster_databases.get() > 1 { Ok(()) } else { refuse_in_cluster(cx, what) }
 }
 
 /// Database `number`, which must be there.

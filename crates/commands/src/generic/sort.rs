@@ -304,11 +304,15 @@ fn stays_in_slot(pattern: &[u8], key: &[u8]) -> bool {
 fn sort(cx: &mut Context<'_>, args: &mut Args<'_>, stores: bool) -> CommandResult {
     let login = &cx.session.info.login;
     let may_read = login.may_read_all_keys(cx.command.wanted(args.request()));
-    let is_clustered = cx.node.slots.is_on();
+    let (node, session) = (cx.node, &*cx.session);
     let key = args.key()?;
     // Why keys may not be read that only the elements tell.
     let denied = |pattern: &[u8]| {
-        if is_clustered && pattern != b"#" && !stays_in_slot(pattern, key) {
+        let leaves_slot = pattern != b"#" && !stays_in_slot(pattern, key);
+        if leaves_slot {
+            node.mark_incompatible(session);
+        }
+        if leaves_slot && node.slots.is_on() {
             Some("in Cluster mode when keys formed by the pattern may be in different slots")
         } else {
             (!may_read).then_some("due to insufficient ACL permissions")

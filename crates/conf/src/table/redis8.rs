@@ -19,10 +19,10 @@ macro_rules! redis8_settings {
         /// How much of it a stream remembers for each producer.
         stream_idmp_maxsize: Number = Row::number("stream-idmp-maxsize", 100, 1, 10_000)
             .hidden().not_built(Part::Idempotence);
-        /// The share of commands that are examined for whether a cluster would take them, in percent.
+        /// The share of the operations that a cluster would refuse which `cluster_incompatible_ops` in INFO counts, on a server that is in none.
         cluster_compatibility_sample_ratio: Number =
             Row::number("cluster-compatibility-sample-ratio", 0, 0, 100)
-            .unit(Unit::Percent).hidden().not_built(Part::Cluster);
+            .unit(Unit::Percent).hidden();
         /// How far behind a moving slot may be when writes to it are paused. Ours adapts that by itself, so that this changes nothing.
         cluster_slot_migration_handoff_max_lag_bytes: Number =
             Row::bytes("cluster-slot-migration-handoff-max-lag-bytes", MB, 0, LONG).hidden();

@@ -95,7 +95,7 @@ impl Worker<'_> {
             let event = if fast { "fast-command" } else { "command" };
             self.node.latency.note(monitored, event, spent);
         }
-        if self.node.notes.wanted() & (notes::HOT_KEYS | notes::SLOTS) != 0 {
+        if self.node.notes.wanted() & notes::OF_COMMANDS != 0 {
             self.note_usage(session, command, request, (spent, reply_bytes));
         }
         self.timing.may_share = self.may_share();
@@ -121,7 +121,7 @@ impl Worker<'_> {
         beyond(settings.slowlog_log_slower_than.get(), NOTICED_US)
             && beyond(settings.commandlog_request_larger_than.get(), bytes)
             && beyond(settings.commandlog_reply_larger_than.get(), bytes)
-            && self.node.notes.wanted() & (notes::HOT_KEYS | notes::SLOTS) == 0
+            && self.node.notes.wanted() & notes::OF_COMMANDS == 0
     }
 
     /// Reads the clock: microseconds since the last reading.
@@ -157,6 +157,12 @@ impl Worker<'_> {
             let bytes = (request.span_bytes() + reply_bytes) as u64;
             let keys = command.keys(request).map(|(_, key)| key);
             self.node.hotkeys.note(keys, spent, bytes);
+        }
+        if self.node.examines_for_cluster() {
+            self.node.examine(session, std::iter::once((command, request)));
+            if !session.executing {
+                self.node.count_incompatible(session);
+            }
         }
         // Whoever runs several commands counts for a slot as a whole.
         let is_whole = !session.executing

@@ -42,7 +42,7 @@ pub(super) struct Caller<'c, 'n> {
     pub(super) only_reads: bool,
     /// The gates are asked until it first writes: what it has begun, it ends.
     pub(super) asks: bool,
-    /// The slots that it may touch, if this is a node of a cluster.
+    /// The slots that it may touch in a cluster.
     pub(super) reach: Reach,
     /// What its user was refused on trial. It is remembered once the program is not to begin anew.
     pub(super) refused: Vec<Entry>,
@@ -127,6 +127,8 @@ impl Caller<'_, '_> {
             self.await_slots(command, request);
             let case = Case { node, session: self.call.session, command, request };
             node.slots.admit_call(&case, &mut self.reach)?;
+        } else if node.examines_for_cluster() && !self.reach.takes(command, request) {
+            node.mark_incompatible(self.call.session);
         }
         if self.call.program.is_some() {
             self.call.worker.copy_for_script(command, request)?;

@@ -4,7 +4,7 @@ use super::aside::Taker;
 use super::call::Call;
 use super::prepare;
 use super::worker::Worker;
-use crate::args::Request;
+use crate::args::{OwnedRequest, Request};
 use crate::command::{Registered, Scope};
 use crate::context::Outcome;
 use crate::error::CommandError;
@@ -140,6 +140,12 @@ impl Call<'_, '_> {
             self.worker.feed_exec(self.session);
         }
         self.session.asks_until = 0;
+        let node = self.worker.node;
+        if node.examines_for_cluster() {
+            let requests = queue.requests.iter().map(OwnedRequest::request);
+            let commands = requests.filter_map(|one| Some((node.table.resolve(one)?, one)));
+            node.examine(self.session, commands);
+        }
         // Its time is that of its commands as well.
         self.worker.clock_us = began_us;
         self.worker.account(self.session, command, nothing, (false, 0));

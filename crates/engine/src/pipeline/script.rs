@@ -206,6 +206,9 @@ impl Call<'_, '_> {
         if !self.session.info.primary {
             self.worker.admit_program(self.session, command, request, flags)?;
         }
+        if flags.is_some_and(|flags| flags.no_cluster) {
+            node.mark_incompatible(self.session);
+        }
         self.meet_open_slots(command, request)?;
         if self.program.is_some() {
             // What it names is its own from the start.

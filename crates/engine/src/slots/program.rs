@@ -2,6 +2,8 @@
 //! that it wants more or says nothing at all.
 
 use super::{Slots, named};
+use crate::args::Request;
+use crate::command::Registered;
 use crate::error::CommandError;
 use crate::gates::Case;
 use cluster::{Kind, Redirect};
@@ -26,6 +28,13 @@ impl Reach {
             }
             _ => Reach::Any,
         }
+    }
+
+    /// Whether it takes in the slot of a command that the program calls.
+    pub(crate) fn takes(&mut self, command: &Registered, request: Request<'_>) -> bool {
+        let Reach::One(only) = self else { return true };
+        let slot = named(command, request).next().map(|(key, _)| Slot::of(key));
+        slot.is_none_or(|slot| *only.get_or_insert(slot) == slot)
     }
 
     /// The only slot that the program may touch, if there is one and it has.
@@ -57,10 +66,7 @@ impl Slots {
         if !self.is_plainly_here(case) {
             self.route(case).map_err(|error| told_to_program(&error))?;
         }
-        let slot = named(case.command, case.request).next().map(|(key, _)| Slot::of(key));
-        if let (Some(slot), Reach::One(only)) = (slot, reach)
-            && *only.get_or_insert(slot) != slot
-        {
+        if !reach.takes(case.command, case.request) {
             let text = "ERR Script attempted to access keys that do not hash to the same slot";
             return Err(CommandError::text(text));
         }

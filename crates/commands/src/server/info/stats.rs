@@ -101,6 +101,10 @@ pub(super) const FIELDS: &[Field] = &[
     Later("acl_access_denied_key", |facts| refused(facts, Refusal::Key)),
     Later("acl_access_denied_channel", |facts| refused(facts, Refusal::Channel)),
     Later("acl_access_denied_tls_cert", |facts| refused(facts, Refusal::Certificate)),
+    When("cluster_incompatible_ops", |facts| {
+        let percent = facts.node.stats.cluster_incompatible_percent.load(Ordering::Relaxed);
+        facts.node.examines_for_cluster().then(|| (percent / 100).to_string())
+    }),
     Later("eventloop_cycles", |facts| facts.node.stats.cycles().to_string()),
     Later("eventloop_duration_sum", |facts| sum(facts, |loops| &loops.cycle_us)),
     Later("eventloop_duration_cmd_sum", |facts| sum(facts, |loops| &loops.command_us)),
