@@ -8,7 +8,7 @@ use crate::machine::{Cluster, Unsaved};
 use crate::moves::Move;
 use crate::node::{Node, Role};
 use crate::slots::SlotSet;
-use crate::wire::{Body, Header};
+use crate::wire::{Body, Header, Marks, Message};
 use base::{Millis, NodeId};
 
 impl Cluster {
@@ -83,6 +83,7 @@ impl Cluster {
 
     /// A known node tells which slots it has, or its primary.
     pub(crate) fn hear_slots(&mut self, now: Millis, id: NodeId, header: &Header) {
+        let is_overtaken = self.hear_epoch(id, header);
         self.confirm(id, header);
         let Some(peer) = self.peers.get(&id) else { return };
         let known = if peer.is_primary() {
@@ -93,12 +94,26 @@ impl Cluster {
         let is_news =
             |known: &Node| known.slots != header.slots || header.slots.meets(&self.unclaimed);
         if known.is_some_and(is_news) {
-            if peer.is_primary() {
+            if peer.is_primary() && !is_overtaken {
                 self.take_claims(now, id, &header.slots);
             }
             self.correct(id, header);
         }
         self.part_epochs(now, id);
+    }
+
+    /// Takes the epoch of a primary, which counts only together with its slots. True if a later header has come by the other
+    /// connection. Of Redis that cannot be told, for it may come back with a lower epoch than it has said.
+    fn hear_epoch(&mut self, id: NodeId, header: &Header) -> bool {
+        // A replica tells the epoch of its primary.
+        let peer = self.peers.get_mut(&id).filter(|_| header.primary.is_none());
+        let Some(peer) = peer else { return false };
+        let known = peer.epoch;
+        if header.epoch > known {
+            peer.epoch = header.epoch;
+            self.changed(Unsaved::Knowledge);
+        }
+        header.epoch < known && header.marks.has(Marks::MOVES)
     }
 
     /// Tells a node whose slots those are that it claims wrongly, or believes to be its primary's.
@@ -117,8 +132,13 @@ impl Cluster {
                 slots: self.claims_of(owner),
             })
             .collect();
+        // Also where its pings are answered: a primary that is vouched for there must hear of its successor.
+        let links = self.peers.get(&id).map(|peer| [peer.outbound, peer.inbound]);
         for update in updates {
-            self.tell(id, self.header(), update);
+            let message = Message::Full(Box::new(self.header()), update);
+            for link in links.into_iter().flatten().flatten() {
+                self.send(link, &message);
+            }
         }
     }
 
@@ -202,7 +222,7 @@ impl Cluster {
             && peer.is_primary()
             && peer.epoch == self.myself.epoch
             && self.myself.id < id;
-        if collide {
+        if collide && !self.may_be_replaced(now) {
             self.raise_epoch(now);
             let epoch = self.myself.epoch;
             self.log(
@@ -240,7 +260,7 @@ impl Cluster {
     pub(crate) fn lead(&mut self, now: Millis) {
         self.data_of = self.shard_of(&self.myself);
         self.myself.shard = Some(self.data_of);
-        self.myself.role = Role::Primary;
+        (self.myself.role, self.standing.is_new_in_office) = (Role::Primary, true);
         self.change_office(now);
     }
 

@@ -191,7 +191,8 @@ impl Cluster {
     }
 
     fn ask_for_votes(&mut self) {
-        self.current_epoch = self.current_epoch.saturating_add(1);
+        // The primary may have taken the next one, and have told nobody.
+        self.current_epoch = self.current_epoch.saturating_add(2);
         let epoch = self.current_epoch;
         if let Some(election) = &mut self.election {
             election.epoch = Some(epoch);

@@ -3,9 +3,10 @@
 //! A line for each node, as CLUSTER NODES has it, and one of variables:
 //!
 //!     <id> <ip>:<port>@<bus port>[,<host name>] <flags> <primary or -> <ping> <pong> <epoch> <link> <slots>...
-//!     vars currentEpoch 6 lastVoteEpoch 6 [left 0-99,7000]
+//!     vars currentEpoch 6 lastVoteEpoch 6 [left 0-99,7000] [granted <name>:<target>:<epoch>:100-199]...
 //!
-//! `left` are slots whose keys are old here; Redis passes over it.
+//! `left` are slots whose keys are old here, `granted` those of which their target has yet to say whether it has taken them.
+//! Redis passes over both.
 //!
 //! Since 7.2 there may be more behind the host name: `,shard-id=<id>,nodename=<name>`. Such fields are read, and written
 //! only if they say what nothing else does, so that older nodes can go on from the file.
@@ -14,9 +15,10 @@ use crate::machine::Cluster;
 use crate::moves::Move;
 use crate::node::{Health, Node, Role};
 use crate::slots::{SLOTS, SlotSet};
+use crate::transfers::Phase;
 use crate::wire::Address;
 use base::random::Random;
-use base::{Millis, NodeId};
+use base::{Millis, NodeId, RunId};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::ops::RangeInclusive;
@@ -36,6 +38,15 @@ pub struct FileError {
     pub what: String,
 }
 
+/// What the file says of a transfer whose slots are granted.
+#[derive(Clone, Debug)]
+pub(crate) struct Grant {
+    name: RunId,
+    target: NodeId,
+    above: u64,
+    slots: SlotSet,
+}
+
 /// What a file has remembered.
 #[derive(Clone, Debug)]
 pub struct Remembered {
@@ -45,6 +56,7 @@ pub struct Remembered {
     pub(crate) current_epoch: u64,
     pub(crate) voted_epoch: u64,
     pub(crate) left: SlotSet,
+    pub(crate) grants: Vec<Grant>,
 }
 
 impl Remembered {
@@ -57,6 +69,7 @@ impl Remembered {
             current_epoch: 0,
             voted_epoch: 0,
             left: SlotSet::default(),
+            grants: Vec::new(),
         }
     }
 
@@ -82,6 +95,7 @@ impl Remembered {
             current_epoch: epochs.fold(found.current_epoch, u64::max),
             voted_epoch: found.voted_epoch,
             left: found.left,
+            grants: found.grants,
             myself,
             peers: found.peers,
             moves: found.moves,
@@ -97,6 +111,7 @@ struct Found {
     current_epoch: u64,
     voted_epoch: u64,
     left: SlotSet,
+    grants: Vec<Grant>,
 }
 
 impl Found {
@@ -171,11 +186,8 @@ impl Found {
             match name {
                 "currentEpoch" => self.current_epoch = number(value)?,
                 "lastVoteEpoch" => self.voted_epoch = number(value)?,
-                "left" => {
-                    for range in value.split(',') {
-                        slot_range(range)?.for_each(|slot| self.left.insert(slot));
-                    }
-                }
+                "left" => self.left = slot_list(value)?,
+                "granted" => self.grants.push(grant(value)?),
                 // Of a later version.
                 _ => {}
             }
@@ -219,6 +231,23 @@ fn number(word: &str) -> Result<u64, String> {
     word.parse().map_err(|_| format!("'{word}' is no number"))
 }
 
+/// `<name>:<target>:<epoch>:<slots>`
+fn grant(word: &str) -> Result<Grant, String> {
+    let odd = || format!("'{word}' is no grant of slots");
+    let [name, target, above, slots] = word.split(':').collect::<Vec<_>>()[..] else {
+        return Err(odd());
+    };
+    let id = |word: &str| NodeId::parse(word.as_bytes()).ok_or_else(odd);
+    let (name, target) = (id(name)?, id(target)?);
+    Ok(Grant { name, target, above: number(above)?, slots: slot_list(slots)? })
+}
+
+/// `0-99,7000`
+fn slot_list(word: &str) -> Result<SlotSet, String> {
+    let add = |all: SlotSet, range| Ok(all.or(&slot_range(range)?.collect()));
+    word.split(',').try_fold(SlotSet::default(), add)
+}
+
 /// `7` or `0-5460`.
 fn slot_range(word: &str) -> Result<RangeInclusive<u16>, String> {
     let (first, last) = word.split_once('-').unwrap_or((word, word));
@@ -231,6 +260,25 @@ fn slot_number(word: &str) -> Result<u16, String> {
 }
 
 impl Cluster {
+    /// What this node has granted, and has not heard the end of.
+    fn open_grants(&self) -> impl Iterator<Item = Grant> {
+        self.transfers.under_way(false).filter_map(|one| {
+            let (above, slots) = (one.granted_above?, one.slots.clone());
+            Some(Grant { name: one.name, target: one.target, above, slots })
+        })
+    }
+
+    /// Goes on with what the process before this one has granted.
+    pub(crate) fn resume_grants(&mut self, grants: Vec<Grant>) {
+        for Grant { name, target, above, slots } in grants {
+            if slots.meets(&self.myself.slots) {
+                let one = self.add_transfer(name, slots, (self.myself.id, target));
+                (one.phase, one.granted_above, one.is_unattended) =
+                    (Phase::Granted, Some(above), true);
+            }
+        }
+    }
+
     /// The text of the file.
     pub(crate) fn to_file(&self) -> String {
         let mut text = String::new();
@@ -240,9 +288,13 @@ impl Cluster {
         }
         let (current, voted) = (self.current_epoch, self.voted_epoch);
         let _infallible = write!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
+        let list = |slots: &SlotSet| slots.to_string().replace(' ', ",");
         let left = self.left.without(&self.myself.slots);
         if !left.is_empty() {
-            let _infallible = write!(text, " left {}", left.to_string().replace(' ', ","));
+            let _infallible = write!(text, " left {}", list(&left));
+        }
+        for Grant { name, target, above, slots } in self.open_grants() {
+            let _infallible = write!(text, " granted {name}:{target}:{above}:{}", list(&slots));
         }
         text.push('\n');
         text

@@ -2,8 +2,9 @@
 //!
 //! The target claims them above the epoch of the grant. The source may get a higher one meanwhile, for another reason, and
 //! would win them back though the target serves them. So it *withholds* them: it does not claim them under such an epoch,
-//! and lets the target's claim count against itself. A source that starts again, or its successor, knows of no grant and
-//! does claim them: then the target *insists*, under a higher epoch still.
+//! and lets the target's claim count against itself. The grant is in its file before the target hears of it, so that a source
+//! that starts again does the same. Its successor knows of no grant and does claim them: then the target *insists*, under a
+//! higher epoch still.
 
 use crate::machine::Cluster;
 use crate::moves::Move;

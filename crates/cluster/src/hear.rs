@@ -111,12 +111,6 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let gains = peer.offset == 0 && header.offset > 0;
         peer.offset = header.offset;
-        let epoch = peer.epoch;
-        // A replica tells the epoch of its primary.
-        if header.primary.is_none() && header.epoch > epoch {
-            peer.epoch = header.epoch;
-            self.changed(Unsaved::Knowledge);
-        }
         if gains {
             self.duty_changed();
         }

@@ -115,7 +115,7 @@ pub struct Cluster {
     /// What others rely on could not be saved: nothing is sent.
     pub(crate) is_silent: bool,
     /// Somebody may have got no answer for that.
-    owes_answers: bool,
+    pub(crate) owes_answers: bool,
     duty_changed: bool,
     next_link: u64,
     pub(crate) ticks: u64,
@@ -188,6 +188,7 @@ impl Cluster {
                 format!("Node configuration loaded, I'm {id}")
             },
         );
+        cluster.resume_grants(remembered.grants);
         cluster.set_settings(settings);
         cluster
     }
@@ -277,6 +278,9 @@ impl Cluster {
         let expected = self.facts.unix + now.since(self.learned);
         let is_told = expected.0.abs_diff(facts.unix.0) <= CLOCKS_APART.0;
         let unix = if is_told { expected } else { facts.unix };
+        if self.facts.unix == Millis(0) {
+            self.transfers.begin_all(unix);
+        }
         (self.facts, self.learned) = (Facts { unix, ..facts }, now);
         self.myself.offset = facts.offset;
         if facts.is_synced {
@@ -447,6 +451,7 @@ impl Cluster {
     /// What [`Cluster::file`] gave is durable.
     pub fn handle_saved(&mut self) {
         self.being_saved = Unsaved::Nothing;
+        self.standing.is_new_in_office &= self.has_open_promises();
         if std::mem::take(&mut self.owes_answers) {
             // Redis asks once on a connection, and finds a node failed for as long as it gets no answer there.
             self.close_inbound();
@@ -472,6 +477,7 @@ impl Cluster {
         if lost == Unsaved::Promises {
             (self.is_silent, self.owes_answers) = (true, true);
             self.actions.retain(|action| !matches!(action, Action::Send(..)));
+            self.judge_cluster(now);
         }
     }
 

@@ -26,11 +26,13 @@ pub(crate) struct Standing {
     is_up: bool,
     /// A primary does not find the cluster up before.
     not_before: Millis,
+    /// This node has become a primary, and its file does not say so yet.
+    pub(crate) is_new_in_office: bool,
 }
 
 impl Standing {
     pub(crate) fn new(now: Millis) -> Standing {
-        Standing { is_up: false, not_before: now + AFTER_START }
+        Standing { is_up: false, not_before: now + AFTER_START, is_new_in_office: false }
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -82,7 +84,17 @@ impl Cluster {
         let lasts = timeout.since(Millis(margin));
         let vouches =
             |peer: &&Node| peer.is_voter() && peer.vouched.is_some_and(|at| now.since(at) < lasts);
-        !self.myself.is_voter() || 1 + self.peers.values().filter(vouches).count() >= self.quorum()
+        // Nobody vouches for an office of which the disk keeps them from hearing: its last holder may come back.
+        let is_known = !(self.standing.is_new_in_office && self.owes_answers);
+        let vouching = 1 + self.peers.values().filter(vouches).count();
+        !self.myself.is_voter() || is_known && vouching >= self.quorum()
+    }
+
+    /// Whether this node may have a successor of whom it has yet to hear, or may get one while its disk keeps it silent. It
+    /// takes no new epoch then: that would beat the successor's, and undo all that was written there.
+    pub(crate) fn may_be_replaced(&self, now: Millis) -> bool {
+        let is_heard = now >= self.standing.not_before && self.is_vouched_for(now);
+        self.myself.is_voter() && (!is_heard || self.owes_answers)
     }
 
     /// Connections to those who are to vouch anew.

@@ -254,6 +254,48 @@ fn what_cannot_be_saved_is_not_promised() {
     net.wait(15_000, |net| net.machine(3).followed().is_none());
 }
 
+/// Nobody hears of the epoch that it takes, and another takes the same. Either may be the one to give way.
+#[test]
+fn a_primary_whose_disk_was_full_does_not_outbid_its_successor() {
+    for (primary, other) in [(0, 1), (1, 0)] {
+        let mut net = Net::cluster(3, 3);
+        net.hosts[primary].disk_fails = true;
+        let now = net.now;
+        net.machine(primary).raise_epoch(now);
+        net.perform(primary);
+        net.wait(10_000, |net| net.machine(primary + 3).myself.is_primary());
+        net.hosts[primary].disk_fails = false;
+        net.run(5_000);
+        let successor = net.id(primary + 3);
+        assert!(net.machine(primary).myself.follows(successor), "{primary}");
+
+        let mut net = Net::cluster(3, 3);
+        net.hosts[primary].disk_fails = true;
+        for host in [primary, other] {
+            let now = net.now;
+            net.machine(host).raise_epoch(now);
+            net.perform(host);
+        }
+        let taken = net.machine(primary).myself.epoch;
+        net.run(500);
+        assert_eq!(net.machine(primary).myself.epoch, taken, "{primary}");
+    }
+}
+
+#[test]
+fn a_successor_serves_once_its_office_is_on_disk() {
+    let mut net = Net::cluster(3, 3);
+    net.hosts[3].disk_fails = true;
+    let (now, epoch) = (net.now, net.machine(3).current_epoch + 1);
+    net.machine(3).take_office(now, epoch);
+    net.machine(3).finish();
+    net.perform(3);
+    assert!(net.machine(3).duty().routes.is_down);
+    net.hosts[3].disk_fails = false;
+    net.wait(5_000, |net| net.machine(3).is_up());
+    assert!(net.machine(0).followed().is_some());
+}
+
 #[test]
 fn whoever_got_no_answer_for_a_full_disk_can_ask_anew() {
     let mut net = Net::cluster(3, 0);

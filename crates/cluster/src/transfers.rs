@@ -15,7 +15,7 @@
 //! | breaks off | what comes of it |
 //! |---|---|
 //! | before the grant, whoever dies | the source goes on, the target drops what it has got |
-//! | the source, behind it | the target claims if the grant has arrived; its epoch beats that of the source's successor |
+//! | the source, behind it | the target claims if the grant has arrived; its epoch beats that of the source's successor; a source that is back in office asks it |
 //! | the target, behind it | its successor claims if it knows of the grant; else it refuses when it is asked, as the target does when it is back without the slots |
 
 use crate::action::Level;
@@ -82,12 +82,14 @@ pub(crate) struct Transfer {
     pub(crate) held: Millis,
     /// The target may have claimed the slots, under this epoch at least.
     pub(crate) granted_above: Option<u64>,
+    /// The slots are granted, and no driver asks what has become of them.
+    pub(crate) is_unattended: bool,
 }
 
 impl Transfer {
     /// Whether nobody needs it any more but who asks what has been.
     fn is_forgettable(&self) -> bool {
-        self.phase.is_last() && self.client.is_none()
+        self.phase.is_last() && self.client.is_none() && !self.is_unattended
     }
 }
 
@@ -102,6 +104,8 @@ pub struct Errand {
     pub target: NodeId,
     /// What changes hands.
     pub slots: SlotSet,
+    /// They were granted before, above this epoch: all that is left is to ask the target what has become of them.
+    pub granted_above: Option<u64>,
 }
 
 /// What the server has to do with keys that have come with slots.
@@ -147,8 +151,19 @@ impl Transfers {
         self.known.iter().filter(move |one| one.is_import == imports && !one.phase.is_last())
     }
 
+    /// Those of the file begin when this process first learns the time.
+    pub(crate) fn begin_all(&mut self, unix: Millis) {
+        for one in &mut self.known {
+            (one.created, one.updated, one.heard) = (unix, unix, unix);
+        }
+    }
+
     fn get(&self, name: RunId) -> Option<&Transfer> {
         self.known.iter().find(|one| one.name == name)
+    }
+
+    fn get_mut(&mut self, name: RunId) -> Option<&mut Transfer> {
+        self.known.iter_mut().find(|one| one.name == name)
     }
 
     fn drop_arrived(&mut self, slots: &SlotSet) {
@@ -162,20 +177,47 @@ impl Transfers {
 }
 
 impl Cluster {
-    /// The next transfer that waits for this node to begin.
+    /// Notes a transfer that has yet to begin.
+    pub(crate) fn add_transfer(
+        &mut self,
+        name: RunId,
+        slots: SlotSet,
+        (source, target): (NodeId, NodeId),
+    ) -> &mut Transfer {
+        let now = self.facts.unix;
+        self.transfers.known.push_front(Transfer {
+            name,
+            is_import: target == self.myself.id,
+            slots,
+            source,
+            target,
+            phase: Phase::Waiting,
+            message: String::new(),
+            client: None,
+            created: now,
+            updated: now,
+            heard: now,
+            held: Millis(0),
+            granted_above: None,
+            is_unattended: false,
+        });
+        &mut self.transfers.known[0]
+    }
+
+    /// The next transfer that waits for this node to begin, or to go on with it.
     pub fn next_errand(&mut self) -> Option<Errand> {
-        let Transfers { known, unsettled, .. } = &self.transfers;
-        // Slots that have just come go on when their keys are where they are looked for.
-        let is_ready = |one: &&Transfer| one.is_import || !one.slots.meets(unsettled);
-        let mut waiting = known.iter().rev().filter(|one| one.phase == Phase::Waiting);
-        let waiting = waiting.find(is_ready);
-        let errand = waiting.map(|one| Errand {
-            name: one.name,
-            source: one.source,
-            target: one.target,
-            slots: one.slots.clone(),
+        let may_ask = !self.may_be_replaced(self.last_tick);
+        let Transfers { known, unsettled, .. } = &mut self.transfers;
+        let one = known.iter_mut().rev().find(|one| {
+            // Slots that have just come go on when their keys are where they are looked for.
+            let is_ready = || one.is_import || !one.slots.meets(unsettled);
+            one.phase == Phase::Waiting && is_ready() || one.is_unattended && may_ask
         })?;
-        self.enter_phase(errand.name, Phase::Connecting, "");
+        let Transfer { name, source, target, granted_above, .. } = *one;
+        let errand = Errand { name, source, target, slots: one.slots.clone(), granted_above };
+        if !std::mem::take(&mut one.is_unattended) {
+            self.enter_phase(name, Phase::Connecting, "");
+        }
         Some(errand)
     }
 
@@ -206,7 +248,8 @@ impl Cluster {
         if !self.myself.is_primary() {
             return Err("This node is no primary any more".to_owned());
         }
-        if !one.slots.without(&self.myself.slots).is_empty() {
+        // Of granted slots the target may have passed some on.
+        if one.phase != Phase::Granted && !one.slots.without(&self.myself.slots).is_empty() {
             return Err("Slots are no longer owned by source node".to_owned());
         }
         let is_fit = |id: &NodeId| self.peers.get(id).is_some_and(|peer| !peer.has_failed());
@@ -215,7 +258,7 @@ impl Cluster {
         }
         if one.phase != phase {
             self.enter_phase(name, phase, "");
-        } else if let Some(one) = self.transfers.known.iter_mut().find(|one| one.name == name) {
+        } else if let Some(one) = self.transfers.get_mut(name) {
             one.heard = self.facts.unix;
         }
         self.finish();
@@ -223,14 +266,14 @@ impl Cluster {
     }
 
     /// The source gives its slots away, whose clients wait and of which the target has everything. Gives the epoch above
-    /// which the target is to claim them.
+    /// which the target is to claim them; it is told once the file is saved.
     ///
     /// # Errors
     /// As [`Cluster::carry_on`].
     pub fn grant(&mut self, name: RunId) -> Result<u64, String> {
         self.carry_on(name, Phase::Granted)?;
         self.current_epoch = self.current_epoch.saturating_add(1);
-        if let Some(one) = self.transfers.known.iter_mut().find(|one| one.name == name) {
+        if let Some(one) = self.transfers.get_mut(name) {
             one.granted_above = Some(self.current_epoch);
         }
         self.changed(Unsaved::Promises);
@@ -283,8 +326,15 @@ impl Cluster {
 
     /// The transfer has come to nothing: clients of the slots go on here.
     pub fn handle_given_up(&mut self, now: Millis, name: RunId, why: &str) {
-        let Some(one) = self.transfers.get(name) else { return };
-        let (was_granted, ids) = (one.granted_above.is_some(), (one.source, one.target));
+        let may_be_replaced = self.may_be_replaced(now);
+        let Some(one) = self.transfers.get_mut(name) else { return };
+        let was_granted = one.granted_above.is_some() && one.phase != Phase::Done;
+        if was_granted && may_be_replaced {
+            // It asks again when it may take a new epoch.
+            one.is_unattended = true;
+            return;
+        }
+        let ids = (one.source, one.target);
         if !one.phase.is_last() {
             self.enter_phase(name, Phase::Failed, why);
             self.log(
@@ -467,7 +517,7 @@ impl Cluster {
     /// Notes how far a transfer has come.
     pub(crate) fn enter_phase(&mut self, name: RunId, phase: Phase, message: &str) {
         let now = self.facts.unix;
-        let Some(one) = self.transfers.known.iter_mut().find(|one| one.name == name) else {
+        let Some(one) = self.transfers.get_mut(name) else {
             return;
         };
         if matches!(one.phase, Phase::Holding | Phase::Granted) {

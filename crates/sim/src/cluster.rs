@@ -79,7 +79,7 @@ pub fn play(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Outcome {
         if world.run_until(bound, |world| world.movers.is_empty() && world.is_whole()) {
             outcome.healing_times.push(world.now.since(healed).0);
             if !world.has_stock() {
-                world.run_until(SETTLING, |world| !world.has_chores());
+                world.run_until(SETTLING, |world| world.movers.is_empty() && !world.has_chores());
                 world.check_keys();
             }
         } else {

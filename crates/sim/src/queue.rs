@@ -33,6 +33,16 @@ impl<E> Queue<E> {
         self.order.push(Reverse((at, self.planned, place)));
     }
 
+    /// Takes back the events that are `void`.
+    pub(crate) fn cancel(&mut self, void: impl Fn(&E) -> bool) {
+        let Queue { order, events, free, .. } = self;
+        order.retain(|&Reverse((.., place))| {
+            let is_void = events[place].take_if(|event| void(event)).is_some();
+            free.extend(is_void.then_some(place));
+            !is_void
+        });
+    }
+
     /// When the next event is due.
     pub(crate) fn next_at(&self) -> Option<Millis> {
         self.order.peek().map(|Reverse((at, ..))| *at)

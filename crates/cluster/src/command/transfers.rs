@@ -87,44 +87,17 @@ impl Cluster {
     fn ranges_of_one_node(
         &self,
         request: &Request<'_>,
-        mut at: usize,
+        at: usize,
     ) -> Result<(SlotSet, usize), Refusal> {
-        let is_number = |word: &[u8]| {
-            let digits = word.strip_prefix(b"-").unwrap_or(word);
-            !digits.is_empty() && digits.iter().all(u8::is_ascii_digit)
-        };
-        let (mut ranges, mut owner): (Vec<(u16, u16)>, Option<NodeId>) = (Vec::new(), None);
-        while at < request.args.len() && is_number(request.word(at)) {
-            let first = slot(request.word(at))?;
-            if at + 1 >= request.args.len() {
-                return Err("No end slot for final slot range".to_owned());
+        let mut owner: Option<NodeId> = None;
+        ranges_in(request, at, |slot| {
+            let has = self.nodes().find(|node| node.slots.contains(slot)).map(|node| node.id);
+            let has = has.ok_or_else(|| format!("Slot {slot} has no node served."))?;
+            if *owner.get_or_insert(has) != has {
+                return Err("Requested slots span multiple shards".to_owned());
             }
-            let last = slot(request.word(at + 1))?;
-            if first > last {
-                return Err(format!(
-                    "Start slot number {first} is greater than end slot number {last}."
-                ));
-            }
-            for slot in first..=last {
-                let has = self.nodes().find(|node| node.slots.contains(slot)).map(|node| node.id);
-                let has = has.ok_or_else(|| format!("Slot {slot} has no node served."))?;
-                if *owner.get_or_insert(has) != has {
-                    return Err("Requested slots span multiple shards".to_owned());
-                }
-            }
-            if let Some((from, to)) = ranges.iter().find(|(from, to)| first <= *to && *from <= last)
-            {
-                return Err(format!(
-                    "Slot range {first}-{last} overlaps with previous range {from}-{to}."
-                ));
-            }
-            ranges.push((first, last));
-            at += 2;
-        }
-        if ranges.is_empty() {
-            return Err("No slot ranges specified".to_owned());
-        }
-        Ok((ranges.into_iter().flat_map(|(first, last)| first..=last).collect(), at))
+            Ok(())
+        })
     }
 
     fn other_end_named(&self, word: &[u8]) -> Result<NodeId, Refusal> {
@@ -138,25 +111,6 @@ impl Cluster {
             return Err("Target node is not a master".to_owned());
         }
         Ok(id)
-    }
-
-    fn add_transfer(&mut self, name: RunId, slots: SlotSet, (source, target): (NodeId, NodeId)) {
-        let now = self.facts.unix;
-        self.transfers.known.push_front(Transfer {
-            name,
-            is_import: target == self.myself.id,
-            slots,
-            source,
-            target,
-            phase: Phase::Waiting,
-            message: String::new(),
-            client: None,
-            created: now,
-            updated: now,
-            heard: now,
-            held: Millis(0),
-            granted_above: None,
-        });
     }
 
     /// Ends all transfers from here, and to here (`imports`), or the one of that name. Gives how many there were. Of those
@@ -319,14 +273,25 @@ impl Cluster {
         let epoch =
             std::str::from_utf8(request.word(1)).ok().and_then(|word| word.parse::<u64>().ok());
         let known = self.transfers.known.iter().find(|one| one.is_import && one.name == name);
+        let is_done = known.is_some_and(|one| one.phase == Phase::Done);
+        if !is_done && self.may_be_replaced(request.now) {
+            return Value::Error(b"ERR This node may have been replaced".to_vec());
+        }
         let Some((known, epoch)) = known.zip(epoch) else {
             let is_mine = |slots: &SlotSet| slots.without(&self.myself.slots).is_empty();
             let is_open = |slots| self.may_take_granted(slots) || is_mine(slots) && self.is_silent;
-            return match self.ranges_of_one_node(request, 2) {
+            let later = |node: &&Node| epoch.is_some_and(|above| node.epoch >= above);
+            let claims = self.nodes().filter(later).map(|node| self.claims_of(node));
+            let claimed = claims.fold(SlotSet::default(), |all, some| all.or(&some));
+            return match ranges_in(request, 2, |_| Ok(())) {
                 Ok((slots, _)) if is_open(&slots) => {
                     Value::Error(b"ERR The slots are being taken over".to_vec())
                 }
                 Ok((slots, _)) if is_mine(&slots) => ok(),
+                // They may have been here. The source hears from their owners that they are not its own.
+                Ok((slots, _)) if slots.without(&claimed).is_empty() => {
+                    Value::Error(b"ERR The slots have gone on".to_vec())
+                }
                 _ => never("These slots have not come here"),
             };
         };
@@ -351,6 +316,43 @@ impl Cluster {
             _ => never(&known.message.clone()),
         }
     }
+}
+
+/// The slots of the ranges from word `at` on, each of which `check` takes, and the first word behind them.
+fn ranges_in(
+    request: &Request<'_>,
+    mut at: usize,
+    mut check: impl FnMut(u16) -> Result<(), Refusal>,
+) -> Result<(SlotSet, usize), Refusal> {
+    let is_number = |word: &[u8]| {
+        let digits = word.strip_prefix(b"-").unwrap_or(word);
+        !digits.is_empty() && digits.iter().all(u8::is_ascii_digit)
+    };
+    let mut ranges: Vec<(u16, u16)> = Vec::new();
+    while at < request.args.len() && is_number(request.word(at)) {
+        let first = slot(request.word(at))?;
+        if at + 1 >= request.args.len() {
+            return Err("No end slot for final slot range".to_owned());
+        }
+        let last = slot(request.word(at + 1))?;
+        if first > last {
+            return Err(format!(
+                "Start slot number {first} is greater than end slot number {last}."
+            ));
+        }
+        (first..=last).try_for_each(&mut check)?;
+        if let Some((from, to)) = ranges.iter().find(|(from, to)| first <= *to && *from <= last) {
+            return Err(format!(
+                "Slot range {first}-{last} overlaps with previous range {from}-{to}."
+            ));
+        }
+        ranges.push((first, last));
+        at += 2;
+    }
+    if ranges.is_empty() {
+        return Err("No slot ranges specified".to_owned());
+    }
+    Ok((ranges.into_iter().flat_map(|(first, last)| first..=last).collect(), at))
 }
 
 fn map<const N: usize>(fields: [(&str, Value); N]) -> Value {

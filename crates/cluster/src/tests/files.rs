@@ -63,6 +63,20 @@ fn slots_that_were_left_are_remembered() {
 }
 
 #[test]
+fn grants_are_remembered_while_their_slots_are_here() {
+    let (name, target) = ("1".repeat(40), "2".repeat(40));
+    let grant = format!(" granted {name}:{target}:2:0-9,70");
+    let text = format!(
+        "{ME} :0@0 myself,master - 0 0 1 connected 0-5460\n\
+         vars currentEpoch 2 lastVoteEpoch 0{grant} granted {target}:{target}:2:7000\n"
+    );
+    assert!(reopened(&text).ends_with(&format!("lastVoteEpoch 0{grant}\n")));
+    for (good, bad) in [(":2:0-9", ":0-9"), (":2:0-9", ":x:0-9"), (",70", ",70000"), ("11:", ":")] {
+        assert!(read(&text.replace(good, bad)).is_err(), "{bad}");
+    }
+}
+
+#[test]
 fn a_node_without_a_file_is_new_and_one_with_an_empty_file_too() {
     assert!(read("").unwrap().is_none());
 }

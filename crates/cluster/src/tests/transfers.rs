@@ -157,7 +157,7 @@ fn a_successor_takes_what_was_granted_to_its_primary() {
             if is_settled { (&errand.slots, &none) } else { (&none, &errand.slots) };
         net.machine(4).handle_promoted(now, found, staged);
         net.perform(4);
-        assert!(net.answer(4, &take).starts_with(if goes_back { "NOTTAKEN " } else { "OK" }));
+        assert_eq!(net.answer(4, &take) == "OK", !goes_back);
         let lost = if goes_back { found } else { &none };
         assert_eq!(net.machine(4).take_lost(), *lost);
         net.run(1_000);
@@ -245,22 +245,123 @@ fn a_source_claims_again_what_its_target_has_refused() {
     assert!(net.machine(2).unclaimed.is_empty());
 }
 
-/// Its file says nothing of the grant. The target has served the slots since.
+/// The target has served the slots since. It may be out of touch for as long as it likes.
 #[test]
-fn a_target_keeps_what_a_restarted_source_claims_under_a_higher_epoch() {
-    for away in [100, 5_000] {
+fn a_restarted_source_does_not_claim_what_it_has_granted() {
+    for (away, is_cut_off) in [(100, false), (5_000, false), (5_000, true)] {
         let mut net = Net::cluster(3, 0);
         let errand = net.begin();
         let take = net.grant(&errand);
         net.outbid(0);
         net.kill(0);
+        if is_cut_off {
+            net.cut.extend([(1, 0), (1, 2)]);
+        }
         assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
         net.run(away);
         net.start(0);
+        assert_eq!(net.machine(0).duty().routes.held, errand.slots);
+        net.run(4_000);
+        net.cut.clear();
         net.run(8_000);
-        assert!(net.has(1, &errand.slots) && agree(&mut net, &[0, 1, 2]), "{away}");
+        assert!(net.has(1, &errand.slots) && agree(&mut net, &[0, 1, 2]), "{away} {is_cut_off}");
         assert!(net.machine(1).take_lost().is_empty());
+        assert!(!net.machine(0).to_file().contains("granted"));
     }
+}
+
+/// The target has been started again as well, and knows nothing of the transfer.
+#[test]
+fn a_restarted_source_is_not_refused_slots_that_have_gone_on() {
+    let mut net = Net::cluster(3, 0);
+    let errand = net.begin();
+    let take = net.grant(&errand);
+    net.outbid(0);
+    net.kill(0);
+    assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
+    net.run(200);
+    let third = net.id(2);
+    for (host, line) in [(2, format!("importing {}", errand.target)), (2, format!("node {third}"))]
+    {
+        net.ok(host, &format!("setslot 0 {line}"));
+    }
+    net.run(1_000);
+    net.kill(1);
+    net.start(1);
+    assert_eq!(net.answer(1, &take), "ERR This node may have been replaced");
+    net.run(3_000);
+    assert_eq!(net.answer(1, &take), "ERR The slots have gone on");
+    net.start(0);
+    net.run(8_000);
+    assert!(net.has(2, &slots(0, 0)) && net.has(1, &slots(1, 9)) && agree(&mut net, &[0, 1, 2]));
+}
+
+#[test]
+fn a_restarted_source_asks_what_has_become_of_its_grant() {
+    let mut net = Net::cluster(3, 0);
+    let errand = net.begin();
+    let take = net.grant(&errand);
+    let granted_above = Some(net.machine(0).current_epoch);
+    net.kill(0);
+    net.start(0);
+    assert_eq!(net.machine(0).next_errand(), None, "it may have been replaced");
+    net.run(3_000);
+    assert_eq!(net.machine(0).next_errand(), Some(Errand { granted_above, ..errand.clone() }));
+    assert_eq!(net.machine(0).next_errand(), None);
+    assert!(net.machine(0).transfers.known[0].created > base::Millis(0));
+    assert!(net.answer(1, &take).starts_with("NOTTAKEN "));
+    let now = net.now;
+    net.machine(0).handle_given_up(now, errand.name, "refused");
+    net.perform(0);
+    net.kill(0);
+    net.start(0);
+    net.run(3_000);
+    assert!(net.machine(0).duty().routes.held.is_empty());
+    assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
+}
+
+/// It hears of the newest epoch from somebody who says nothing of its successor.
+#[test]
+fn a_source_that_was_replaced_does_not_come_back_by_a_refusal() {
+    let mut net = Net::cluster(3, 3);
+    let errand = net.begin();
+    net.grant(&errand);
+    net.cut.extend((1..6).map(|host| (0, host)));
+    net.wait(10_000, |net| net.machine(3).myself.is_primary());
+    net.machine(0).current_epoch = net.machine(3).current_epoch;
+    let now = net.now;
+    net.machine(0).handle_given_up(now, errand.name, "refused");
+    net.perform(0);
+    net.cut.clear();
+    net.run(5_000);
+    assert!(net.has(3, &errand.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
+}
+
+#[test]
+fn a_refusal_of_slots_that_are_gone_changes_no_epoch() {
+    let mut net = Net::cluster(3, 0);
+    let errand = net.begin();
+    let take = net.grant(&errand);
+    net.command_of(1, LINK, &take);
+    net.wait(1_000, |net| net.machine(0).is_taken_over(errand.name));
+    let (now, epoch) = (net.now, net.machine(0).myself.epoch);
+    net.machine(0).handle_given_up(now, errand.name, "refused");
+    assert_eq!(net.machine(0).myself.epoch, epoch);
+}
+
+/// Messages of a node come by two connections, each in its own order.
+#[test]
+fn a_claim_that_was_overtaken_does_not_count_under_the_later_epoch() {
+    let mut net = Net::cluster(3, 0);
+    let (errand, old) = (net.begin(), net.machine(0).header());
+    let take = net.grant(&errand);
+    net.command_of(1, LINK, &take);
+    net.run(500);
+    net.outbid(0);
+    net.run(500);
+    let now = net.now;
+    net.machine(1).hear_slots(now, errand.source, &old);
+    assert!(net.has(1, &errand.slots));
 }
 
 /// The source may have served the slots since.

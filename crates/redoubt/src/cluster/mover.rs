@@ -77,6 +77,9 @@ impl Shared {
 }
 
 fn hand_over(shared: &Shared, errand: Errand) -> Result<(), String> {
+    if let Some(above) = errand.granted_above {
+        return await_decision(shared, &errand, above, Err("It was not asked yet".to_owned()));
+    }
     let mut target = Target::connect(shared, errand.name)?;
     begin(shared, &errand, &mut target)?;
     let tail = Tail::new(&shared.node.log);
@@ -115,6 +118,44 @@ fn begin(shared: &Shared, errand: &Errand, target: &mut Target) -> Result<(), St
             Reply::Refused(text) => return Err(format!("Target node refused: {text}")),
         }
     }
+}
+
+/// Asks the target of granted slots until it says what it has decided; `answer` is its last.
+fn await_decision(
+    shared: &Shared,
+    errand: &Errand,
+    above: u64,
+    mut answer: Result<Reply, String>,
+) -> Result<(), String> {
+    let (name, take) = (errand.name, of_grant("TAKESLOTS", errand, above));
+    loop {
+        match answer {
+            Ok(Reply::Done) => return Ok(()),
+            Ok(Reply::Refused(text)) if text.starts_with("NOTTAKEN") => {
+                return Err(format!("Target node refused: {text}"));
+            }
+            Ok(Reply::Refused(text)) | Err(text) => {
+                tracing::debug!("Slot migration {name}: the target does not say yet: {text}");
+            }
+        }
+        thread::sleep(AGAIN);
+        let mut machine = shared.machine.lock();
+        if machine.is_taken_over(name) {
+            return Ok(());
+        }
+        machine.carry_on(name, Phase::Granted)?;
+        drop(machine);
+        if shared.stopping.load(Ordering::Acquire) {
+            return Err("The server stops".to_owned());
+        }
+        answer = Target::connect(shared, name).and_then(|mut other| other.call(&take));
+    }
+}
+
+/// The request `verb` about slots that are granted above that epoch.
+fn of_grant(verb: &str, errand: &Errand, above: u64) -> Vec<String> {
+    let head = ["CLUSTER", verb, &errand.name.to_string(), &above.to_string()].map(str::to_owned);
+    head.into_iter().chain(ranges(errand)).collect()
 }
 
 /// The slots as words: the first and last of each range.
@@ -199,44 +240,18 @@ impl Mover<'_> {
         self.target.wait_for_replicas(REPLICAS_LATE_HELD)
     }
 
-    /// Gives the slots away. From here on the target decides, and is asked until it says what it has decided.
+    /// Gives the slots away. From here on the target decides.
     fn grant(mut self) -> Result<(), String> {
-        let name = self.errand.name;
         self.carry_on(Phase::Holding)?;
-        let above = self.shared.machine.lock().grant(name)?;
-        let words = |verb: &str| -> Vec<String> {
-            let head = ["CLUSTER", verb, &name.to_string(), &above.to_string()].map(str::to_owned);
-            head.into_iter().chain(ranges(&self.errand)).collect()
-        };
-        let (grant, take) = (words("GRANTSLOTS"), words("TAKESLOTS"));
-        let mut answer = self.target.call(&grant);
+        let above = self.shared.machine.lock().grant(self.errand.name)?;
+        self.shared.save().map_err(|why| format!("The state cannot be saved: {why}"))?;
+        let mut answer = self.target.call(&of_grant("GRANTSLOTS", &self.errand, above));
         if matches!(answer, Ok(Reply::Done)) {
             // One that lags behind lacks other writes as well: should it take the target's place, it takes that without.
             let _ = self.target.wait_for_replicas(REPLICAS_LATE_HELD);
-            answer = self.target.call(&take);
+            answer = self.target.call(&of_grant("TAKESLOTS", &self.errand, above));
         }
-        loop {
-            match answer {
-                Ok(Reply::Done) => return Ok(()),
-                Ok(Reply::Refused(text)) if text.starts_with("NOTTAKEN") => {
-                    return Err(format!("Target node refused: {text}"));
-                }
-                Ok(Reply::Refused(text)) | Err(text) => {
-                    tracing::debug!("Slot migration {name}: the target does not say yet: {text}");
-                }
-            }
-            thread::sleep(AGAIN);
-            let mut machine = self.shared.machine.lock();
-            if machine.is_taken_over(name) {
-                return Ok(());
-            }
-            machine.carry_on(name, Phase::Granted)?;
-            drop(machine);
-            if self.shared.stopping.load(Ordering::Acquire) {
-                return Err("The server stops".to_owned());
-            }
-            answer = Target::connect(self.shared, name).and_then(|mut other| other.call(&take));
-        }
+        await_decision(self.shared, &self.errand, above, answer)
     }
 
     /// Looks whether the transfer is still wanted, and can be.

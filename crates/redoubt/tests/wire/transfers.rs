@@ -6,6 +6,7 @@ use keyspace::Slot;
 use resp::value::Value;
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -172,6 +173,25 @@ fn a_node_that_starts_from_an_older_snapshot_has_no_keys_of_slots_that_have_move
     back.begin_to_move("8001 8002", &target);
     back.wait_for_transfer("success");
     assert_eq!(nodes[1].ask("get c"), "1");
+}
+
+#[test]
+fn a_source_that_starts_with_a_grant_in_its_file_serves_its_slots_once_the_target_has_refused() {
+    let mut nodes = cluster();
+    // Slot 7365.
+    nodes[1].ok("set c 1");
+    nodes[1].ok("save");
+    let grant =
+        format!(" granted {}:{}:9:7000-8000\n", "a".repeat(40), nodes[2].ask("cluster myid"));
+    let dir = nodes.remove(1).server.kill();
+    let path = dir.path().join("nodes.conf");
+    fs::write(&path, fs::read_to_string(&path).unwrap().trim_end().to_owned() + &grant).unwrap();
+    let back = start_in(dir);
+    back.wait_for_transfer("failed");
+    assert!(back.transfer().1.contains("NOTTAKEN"), "{:?}", back.transfer());
+    back.wait("get c", |text| text == "1");
+    let is_over = || !fs::read_to_string(&path).unwrap().contains("granted");
+    wait_until(is_over, || "the file keeps the grant".to_owned());
 }
 
 #[test]

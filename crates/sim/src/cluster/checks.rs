@@ -4,6 +4,7 @@
 //! - The epochs that a node tells, and that of its slots while it is a primary, never fall.
 //! - Nothing leaves that rests on what is not on disk.
 //! - A slot has one node at most that takes writes, of those that run Redoubt.
+//! - A primary that was replaced takes none for what its successor has served, until it has followed somebody: it lacks them.
 
 use super::machine::Machine;
 use super::network::End;
@@ -24,6 +25,8 @@ pub(super) struct Checks {
     winners: BTreeMap<u64, NodeId>,
     /// The highest epochs that a node has told: that of the cluster and that of its slots.
     told: BTreeMap<NodeId, (u64, u64)>,
+    /// Of each host that was replaced and has yet to follow somebody: its successor, and what that has served.
+    pub(super) replaced: BTreeMap<usize, (usize, SlotSet)>,
 }
 
 /// What a file says: the epoch of the cluster, that of the last vote, and that of the node's slots.
@@ -119,6 +122,23 @@ impl World {
                 self.violate(format!("two nodes take writes for slots {slots}"));
             }
             taken = taken.or(&own);
+            self.check_replaced(host, &own);
+        }
+    }
+
+    /// `host` takes writes for the slots `own`.
+    fn check_replaced(&mut self, host: usize, own: &SlotSet) {
+        let replaced = &mut self.checks.replaced;
+        for (_, served) in replaced.values_mut().filter(|(successor, _)| *successor == host) {
+            *served = served.or(own);
+        }
+        let Some((successor, served)) = replaced.get(&host) else { return };
+        if self.hosts[host].follows.is_some() {
+            replaced.remove(&host);
+        } else if served.meets(own) {
+            let text =
+                format!("{host} takes back {} from its successor {successor}", served.and(own));
+            self.violate(text);
         }
     }
 }

@@ -55,6 +55,9 @@ impl World {
             };
             let begins = between(&mut self.random, 0, WITHIN);
             let span = between(&mut self.random, timeout / 2, timeout * 6);
+            // Now and then so quickly back that nobody is elected.
+            let is_short = matches!(fault, Fault::Kill(_)) && span.is_multiple_of(4);
+            let span = if is_short { span / 12 } else { span };
             let (from, to) = (self.now + Millis(begins), self.now + Millis(begins + span));
             self.queue.plan(from, Event::Fault(fault, true));
             self.queue.plan(to, Event::Fault(fault, false));

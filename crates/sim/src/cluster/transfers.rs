@@ -151,15 +151,17 @@ impl World {
             self.learn(source);
             let Some(errand) = self.ours(source).and_then(Cluster::next_errand) else { continue };
             let (life, at) = (self.hosts[source].lives, self.now);
+            let (next, above) =
+                errand.granted_above.map_or((Next::Begin, 0), |above| (Next::AskAgain, above));
             self.movers.push(Mover {
                 errand,
                 source,
                 life,
                 target: source,
                 target_life: 0,
-                next: Next::Begin,
+                next,
                 at,
-                above: 0,
+                above,
             });
         }
         for mut mover in std::mem::take(&mut self.movers) {
@@ -273,7 +275,13 @@ impl World {
             Err(why) => return self.end(mover, Err(why)),
         }
         self.perform(mover.source);
+        if self.hosts[mover.source].disk_fails {
+            return self.end(mover, Err("not saved".to_owned()));
+        }
         self.tell_replicas(mover);
+        if let Some((_, served)) = self.checks.replaced.get_mut(&mover.target) {
+            *served = served.without(&mover.errand.slots);
+        }
         mover.next = Next::Take;
         true
     }
@@ -365,6 +373,7 @@ impl World {
             if let Some(former) = former.filter(|_| is_primary) {
                 let missed = self.hosts[former].keys.all().without(&self.hosts[host].keys.all());
                 self.missed = self.missed.or(&missed);
+                self.checks.replaced.insert(former, (host, SlotSet::default()));
             }
         }
         self.replicate_keys();
@@ -372,7 +381,8 @@ impl World {
 
     /// Whether a server has yet to do something about its keys.
     pub(super) fn has_chores(&self) -> bool {
-        self.hosts.iter().any(|host| !host.chores.is_empty())
+        let holds = |machine: &Machine| !machine.held_slots().is_empty();
+        self.hosts.iter().any(|host| !host.chores.is_empty() || host.machine.iter().any(holds))
     }
 
     fn replicate_keys(&mut self) {

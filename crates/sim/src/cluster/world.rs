@@ -207,7 +207,9 @@ impl World {
         (place.silence, place.source, place.is_paused) = (None, None, false);
         place.was_primary = false;
         place.chores.clear();
-        if let Some(machine) = place.machine.as_mut().and_then(Machine::ours) {
+        // It would find its slots again by their keys.
+        let looks = self.mutation != Some(Mutation::ForgetSlots);
+        if let Some(machine) = place.machine.as_mut().and_then(Machine::ours).filter(|_| looks) {
             machine.handle_loaded(&place.keys.found);
         }
         self.perform(host);
@@ -216,6 +218,14 @@ impl World {
     /// Ends the process of a node at once.
     pub(super) fn kill(&mut self, host: usize) {
         self.hosts[host].machine = None;
+        // The next process gives the same numbers to its connections.
+        self.queue.cancel(|event| match event {
+            Event::Open { from: end, .. }
+            | Event::Opened(end)
+            | Event::Data(end)
+            | Event::Closed(end) => end.host == host,
+            Event::Fault(..) | Event::Start(_) => false,
+        });
         for end in self.network.ends_of(host) {
             self.close(end);
         }
