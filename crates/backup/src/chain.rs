@@ -9,10 +9,10 @@
 
 use crate::archive::{self, Backup, CRC, Snapshot};
 use crate::log::Log;
-use crate::mark::Marker;
 use crate::progress::Progress;
 use crate::store::{Store, Upload};
 use crate::told;
+use crate::watermark::Watermark;
 use base::lock::{Mutex, Rank};
 use base::{HostPort, Millis, Offset, RunId, clock};
 use crc::Digest;
@@ -135,7 +135,7 @@ pub(crate) struct Chain<'s> {
     looked: Millis,
     told: told::Progress,
     /// Who asks the server of the connection how far it has come.
-    marker: Option<Marker>,
+    watermark: Option<Watermark>,
     /// How long, in all, there was no connection.
     lacked: Millis,
     /// Why there is none.
@@ -176,7 +176,7 @@ impl<'s> Chain<'s> {
             next_part: Millis(0),
             looked: Millis(0),
             told: told::Progress { name, ..told::Progress::default() },
-            marker: None,
+            watermark: None,
             lacked: Millis(0),
             setback: String::new(),
             trouble: None,
@@ -223,8 +223,8 @@ impl<'s> Chain<'s> {
         if now >= self.next_part || (is_released && self.trouble.is_none()) {
             (self.next_part, self.looked) = (now + KEEP_EVERY, looked);
             self.keep_log();
-            if let Some(marker) = self.marker.as_mut().filter(|_| self.machine.is_link_up()) {
-                marker.ask(&self.way);
+            if let Some(watermark) = self.watermark.as_mut().filter(|_| self.machine.is_link_up()) {
+                watermark.ask(&self.way);
             }
         }
         self.read();
@@ -273,7 +273,7 @@ impl<'s> Chain<'s> {
     /// What had come by the Unix time `time` is kept, up to `reach`.
     fn note_kept(&mut self, time: Millis, reach: Offset) {
         self.told.reach = reach;
-        if let Some(asked) = self.marker.as_mut().and_then(|marker| marker.pass(reach)) {
+        if let Some(asked) = self.watermark.as_mut().and_then(|watermark| watermark.pass(reach)) {
             self.told.until = asked.min(time);
         }
     }
@@ -333,7 +333,7 @@ impl<'s> Chain<'s> {
         self.disconnect();
         match self.find() {
             Ok((server, client)) => {
-                (self.client, self.marker) = (Some(client), Some(Marker::new(server)));
+                (self.client, self.watermark) = (Some(client), Some(Watermark::new(server)));
                 self.machine.handle_connected(now);
             }
             Err(reason) => self.machine.handle_closed(now, &reason),
@@ -371,7 +371,7 @@ impl<'s> Chain<'s> {
     }
 
     fn disconnect(&mut self) {
-        (self.client, self.marker) = (None, None);
+        (self.client, self.watermark) = (None, None);
         if let Some(current) = &mut self.current {
             current.log.forget();
         }

@@ -14,7 +14,6 @@ mod cluster;
 mod gather;
 mod log;
 mod maps;
-mod mark;
 mod options;
 mod progress;
 mod restore;
@@ -23,6 +22,7 @@ mod servers;
 mod store;
 mod told;
 mod trial;
+mod watermark;
 
 use archive::{Backup, Verified};
 use base::{Millis, clock};

@@ -83,7 +83,7 @@ impl Cluster {
 
     /// A known node tells which slots it has, or its primary.
     pub(crate) fn hear_slots(&mut self, now: Millis, id: NodeId, header: &Header) {
-        let is_overtaken = self.hear_epoch(id, header);
+        let is_stale = self.hear_epoch(id, header);
         self.confirm(id, header);
         let Some(peer) = self.peers.get(&id) else { return };
         let known = if peer.is_primary() {
@@ -94,7 +94,7 @@ impl Cluster {
         let is_news =
             |known: &Node| known.slots != header.slots || header.slots.meets(&self.unclaimed);
         if known.is_some_and(is_news) {
-            if peer.is_primary() && !is_overtaken {
+            if peer.is_primary() && !is_stale {
                 self.take_claims(now, id, &header.slots);
             }
             self.correct(id, header);
@@ -102,8 +102,8 @@ impl Cluster {
         self.part_epochs(now, id);
     }
 
-    /// Takes the epoch of a primary, which counts only together with its slots. True if a later header has come by the other
-    /// connection. Of Redis that cannot be told, for it may come back with a lower epoch than it has said.
+    /// Takes the epoch of a primary, which counts only together with its slots. True if the header is stale: a later one has come
+    /// by the other connection. Of Redis that cannot be told, for it may come back with a lower epoch than it has said.
     fn hear_epoch(&mut self, id: NodeId, header: &Header) -> bool {
         // A replica tells the epoch of its primary.
         let peer = self.peers.get_mut(&id).filter(|_| header.primary.is_none());

@@ -279,7 +279,7 @@ impl Cluster {
         let is_told = expected.0.abs_diff(facts.unix.0) <= CLOCKS_APART.0;
         let unix = if is_told { expected } else { facts.unix };
         if self.facts.unix == Millis(0) {
-            self.transfers.begin_all(unix);
+            self.transfers.date_all(unix);
         }
         (self.facts, self.learned) = (Facts { unix, ..facts }, now);
         self.myself.offset = facts.offset;

@@ -254,10 +254,10 @@ fn what_cannot_be_saved_is_not_promised() {
     net.wait(15_000, |net| net.machine(3).followed().is_none());
 }
 
-/// Nobody hears of the epoch that it takes, and another takes the same. Either may be the one to give way.
+/// Nobody hears of the epoch that it takes.
 #[test]
 fn a_primary_whose_disk_was_full_does_not_outbid_its_successor() {
-    for (primary, other) in [(0, 1), (1, 0)] {
+    for primary in 0..3 {
         let mut net = Net::cluster(3, 3);
         net.hosts[primary].disk_fails = true;
         let now = net.now;
@@ -268,7 +268,13 @@ fn a_primary_whose_disk_was_full_does_not_outbid_its_successor() {
         net.run(5_000);
         let successor = net.id(primary + 3);
         assert!(net.machine(primary).myself.follows(successor), "{primary}");
+    }
+}
 
+/// Either may have the smaller id.
+#[test]
+fn a_primary_whose_disk_is_full_takes_no_epoch_for_a_collision() {
+    for (primary, other) in [(0, 1), (1, 0)] {
         let mut net = Net::cluster(3, 3);
         net.hosts[primary].disk_fails = true;
         for host in [primary, other] {
@@ -280,6 +286,25 @@ fn a_primary_whose_disk_was_full_does_not_outbid_its_successor() {
         net.run(500);
         assert_eq!(net.machine(primary).myself.epoch, taken, "{primary}");
     }
+}
+
+#[test]
+fn a_replaced_primary_is_told_so_where_its_pings_come_from() {
+    let mut net = Net::cluster(3, 3);
+    let (old, header) = (net.id(0), net.machine(0).header());
+    let (successor, slots) = (net.id(3), net.machine(0).own_slots());
+    let now = net.now;
+    let voter = net.machine(1);
+    voter.hear_update(now, successor, 99, &slots);
+    let outbound = voter.peers[&old].outbound.expect("a connection");
+    voter.close(outbound);
+    let inbound = voter.peers[&old].inbound.expect("a connection");
+    voter.correct(old, &header);
+    voter.finish();
+    let mut actions = std::iter::from_fn(|| voter.poll_action());
+    assert!(
+        actions.any(|action| matches!(action, crate::Action::Send(link, ..) if link == inbound))
+    );
 }
 
 #[test]

@@ -152,7 +152,7 @@ impl Transfers {
     }
 
     /// Those of the file begin when this process first learns the time.
-    pub(crate) fn begin_all(&mut self, unix: Millis) {
+    pub(crate) fn date_all(&mut self, unix: Millis) {
         for one in &mut self.known {
             (one.created, one.updated, one.heard) = (unix, unix, unix);
         }

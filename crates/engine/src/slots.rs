@@ -19,7 +19,7 @@ pub(crate) use program::{Reach, told_to_program};
 pub use stage::KeysOfSlot;
 pub use usage::{Usage, Usages};
 
-use crate::args::Request;
+use crate::args::{OwnedRequest, Request};
 use crate::client::ClientInfo;
 use crate::command::Registered;
 use crate::error::CommandError;
@@ -200,12 +200,19 @@ pub(crate) fn all_named<'a>(case: &Case<'a>) -> impl Iterator<Item = (&'a [u8], 
     let Case { node, session, command, request } = *case;
     let runs_queued = command.flags.has(Flag::RunsQueued);
     let queue = session.queue.as_ref().filter(|_| runs_queued);
-    let queued = queue.into_iter().flat_map(|queue| &queue.requests).flat_map(move |owned| {
-        let request = owned.request();
+    let queued = queue.into_iter().flat_map(move |queue| named_in(node, &queue.requests));
+    named(command, request).chain(queued)
+}
+
+/// As [`named`], of all the requests of a transaction.
+pub(crate) fn named_in<'a>(
+    node: &'a Node,
+    queue: &'a [OwnedRequest],
+) -> impl Iterator<Item = (&'a [u8], bool)> + use<'a> {
+    queue.iter().map(OwnedRequest::request).flat_map(move |request| {
         let command = node.table.resolve(request);
         command.into_iter().flat_map(move |command| named(command, request))
-    });
-    named(command, request).chain(queued)
+    })
 }
 
 /// Whether a command, or one of the transaction that it runs, may reach keys of another database than its client's.

@@ -85,6 +85,10 @@ fn a_source_that_hears_no_answer_learns_it_from_the_bus() {
     assert_eq!(net.machine(0).take_lost(), errand.slots);
     // Who asks again hears the same.
     assert_eq!(net.answer(1, &take), "OK");
+    // A refusal that is read after that is no reason for a new epoch.
+    let (now, epoch) = (net.now, net.machine(0).myself.epoch);
+    net.machine(0).handle_given_up(now, errand.name, "refused");
+    assert_eq!(net.machine(0).myself.epoch, epoch);
 }
 
 #[test]
@@ -337,21 +341,9 @@ fn a_source_that_was_replaced_does_not_come_back_by_a_refusal() {
     assert!(net.has(3, &errand.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
 }
 
-#[test]
-fn a_refusal_of_slots_that_are_gone_changes_no_epoch() {
-    let mut net = Net::cluster(3, 0);
-    let errand = net.begin();
-    let take = net.grant(&errand);
-    net.command_of(1, LINK, &take);
-    net.wait(1_000, |net| net.machine(0).is_taken_over(errand.name));
-    let (now, epoch) = (net.now, net.machine(0).myself.epoch);
-    net.machine(0).handle_given_up(now, errand.name, "refused");
-    assert_eq!(net.machine(0).myself.epoch, epoch);
-}
-
 /// Messages of a node come by two connections, each in its own order.
 #[test]
-fn a_claim_that_was_overtaken_does_not_count_under_the_later_epoch() {
+fn a_stale_claim_does_not_count_under_the_later_epoch() {
     let mut net = Net::cluster(3, 0);
     let (errand, old) = (net.begin(), net.machine(0).header());
     let take = net.grant(&errand);

@@ -7,7 +7,7 @@ use crate::commandlog::{self, Reason};
 use crate::node::Node;
 use crate::notes;
 use crate::session::Session;
-use crate::slots::Usage;
+use crate::slots::{Usage, named};
 use crate::stats::add;
 use base::Millis;
 use keyspace::Slot;
@@ -159,7 +159,7 @@ impl Worker<'_> {
             self.node.hotkeys.note(keys, spent, bytes);
         }
         if self.node.examines_for_cluster() {
-            self.node.examine(session, std::iter::once((command, request)));
+            self.node.examine(session, named(command, request));
             if !session.executing {
                 self.node.count_incompatible(session);
             }

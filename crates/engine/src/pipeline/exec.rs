@@ -4,7 +4,7 @@ use super::aside::Taker;
 use super::call::Call;
 use super::prepare;
 use super::worker::Worker;
-use crate::args::{OwnedRequest, Request};
+use crate::args::Request;
 use crate::command::{Registered, Scope};
 use crate::context::Outcome;
 use crate::error::CommandError;
@@ -12,6 +12,7 @@ use crate::gates::Verdict;
 use crate::growth::Growth;
 use crate::keys::Place;
 use crate::session::{Queue, Session, Watched};
+use crate::slots::named_in;
 use crate::{tracking, transaction};
 use acl::{Context, Denial};
 use keyspace::LockSet;
@@ -142,9 +143,7 @@ impl Call<'_, '_> {
         self.session.asks_until = 0;
         let node = self.worker.node;
         if node.examines_for_cluster() {
-            let requests = queue.requests.iter().map(OwnedRequest::request);
-            let commands = requests.filter_map(|one| Some((node.table.resolve(one)?, one)));
-            node.examine(self.session, commands);
+            node.examine(self.session, named_in(node, &queue.requests));
         }
         // Its time is that of its commands as well.
         self.worker.clock_us = began_us;

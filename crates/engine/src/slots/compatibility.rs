@@ -3,9 +3,6 @@
 //! Whoever meets such a thing marks the client. The mark counts when its request ends, so that a transaction or a program is
 //! one operation, however much of it is refused, and however often it begins anew.
 
-use super::named;
-use crate::args::Request;
-use crate::command::Registered;
 use crate::node::Node;
 use crate::notes;
 use crate::session::Session;
@@ -26,13 +23,12 @@ impl Node {
         }
     }
 
-    /// Marks `session` if these commands, which run as one, name more than one slot.
+    /// Marks `session` if these words of what runs as one are in more than one slot.
     pub(crate) fn examine<'a>(
         &self,
         session: &Session,
-        commands: impl Iterator<Item = (&'a Registered, Request<'a>)>,
+        words: impl Iterator<Item = (&'a [u8], bool)>,
     ) {
-        let words = commands.flat_map(|(command, request)| named(command, request));
         let mut slots = words.map(|(word, _)| Slot::of(word));
         if slots.next().is_some_and(|first| slots.any(|other| other != first)) {
             self.mark_incompatible(session);

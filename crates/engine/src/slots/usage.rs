@@ -5,7 +5,7 @@
 //!
 //! Source: Valkey 8 and its documentation.
 
-use super::named;
+use super::{named, named_in};
 use crate::args::{OwnedRequest, Request};
 use crate::command::Registered;
 use crate::node::Node;
@@ -90,13 +90,9 @@ impl Node {
     /// The slot for which a transaction of these commands counts, and the bytes that its client has sent for it.
     pub(crate) fn slot_of_all(&self, queue: &[OwnedRequest]) -> (Option<Slot>, u64) {
         let requests = || queue.iter().map(OwnedRequest::request);
-        let words = requests().flat_map(|request| {
-            let command = self.table.resolve(request);
-            command.into_iter().flat_map(move |command| named(command, request))
-        });
         let around = ["multi", "exec"].map(|word| oplog::encoded_bytes([word.len()].into_iter()));
         let sent = around.into_iter().chain(requests().map(Request::encoded_bytes)).sum();
-        (only(words.map(|(word, _)| Slot::of(word))), sent)
+        (only(named_in(self, queue).map(|(word, _)| Slot::of(word))), sent)
     }
 
     /// Sends `message` to a shard channel; gives the number of receivers here.

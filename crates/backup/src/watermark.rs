@@ -12,16 +12,16 @@ use wireclient::{Client, Way, info};
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The questions to the server whose stream is read.
-pub(crate) struct Marker {
+pub(crate) struct Watermark {
     server: HostPort,
     client: Option<Client>,
     /// A Unix time, and an offset beyond which the server was not then.
     mark: Option<(Millis, Offset)>,
 }
 
-impl Marker {
-    pub(crate) fn new(server: HostPort) -> Marker {
-        Marker { server, client: None, mark: None }
+impl Watermark {
+    pub(crate) fn new(server: HostPort) -> Watermark {
+        Watermark { server, client: None, mark: None }
     }
 
     /// Asks the server, unless the last answer is still to be reached.
