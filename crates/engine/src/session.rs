@@ -11,7 +11,6 @@ use crate::login::KnownUser;
 use crate::migration::{Delivery, Migration};
 use crate::pubsub::Kind;
 use acl::User;
-use ahash::AHashSet;
 use base::{Millis, Offset, RunId};
 use keyspace::WatchFlag;
 use resp::reply::Protocol;
@@ -61,8 +60,8 @@ pub fn name_bytes(len: usize) -> usize {
 pub struct Watched {
     /// The flag.
     pub flag: WatchFlag,
-    /// Database and key.
-    pub keys: AHashSet<(u32, Box<[u8]>)>,
+    /// Database and key, each once.
+    pub keys: Vec<(u32, Box<[u8]>)>,
     /// Bytes held.
     pub len_bytes: usize,
 }

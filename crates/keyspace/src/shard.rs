@@ -373,9 +373,10 @@ impl Shard {
     }
 
     /// Sets `flag` when `key` changes. If it has expired by `now`, that it goes is no change.
-    pub fn watch(&mut self, db: u32, key: &[u8], flag: &WatchFlag, now: Millis) {
+    /// False if `flag` watches the key already.
+    pub fn watch(&mut self, db: u32, key: &[u8], flag: &WatchFlag, now: Millis) -> bool {
         let presence = self.db(db).map_or(Presence::Absent, |place| place.presence(key, now));
-        self.watchers.add(db, key, flag, presence == Presence::Expired);
+        self.watchers.add(db, key, flag, presence == Presence::Expired)
     }
 
     /// Whether a watched key has expired by `now`, and had not when it was watched.

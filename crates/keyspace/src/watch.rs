@@ -10,7 +10,8 @@
 //! Source: behaviour observed with stock 7.0.15.
 
 use crate::db::Presence;
-use std::collections::HashMap;
+use ahash::AHashMap;
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -34,13 +35,17 @@ impl WatchFlag {
 #[derive(Debug)]
 struct Watcher {
     flag: WatchFlag,
+    db: u32,
     /// The key is there, and had expired before it was watched.
     had_expired: bool,
 }
 
-/// The watchers of one shard's keys.
+/// Room for so many keys stays when nobody watches, so that a small transaction allocates no table.
+const KEPT_KEYS: usize = 7;
+
+/// The watchers of one shard's keys, by name alone: a write looks its key up without copying it.
 #[derive(Debug, Default)]
-pub(crate) struct Watchers(HashMap<(u32, Box<[u8]>), Vec<Watcher>>);
+pub(crate) struct Watchers(AHashMap<Box<[u8]>, SmallVec<[Watcher; 1]>>);
 
 impl Watchers {
     /// Whether there are none.
@@ -48,28 +53,30 @@ impl Watchers {
         self.0.is_empty()
     }
 
-    pub(crate) fn add(&mut self, db: u32, key: &[u8], flag: &WatchFlag, had_expired: bool) {
-        let watcher = Watcher { flag: flag.clone(), had_expired };
-        self.0.entry((db, key.into())).or_default().push(watcher);
+    /// False if the owner of `flag` watches the key already.
+    pub(crate) fn add(&mut self, db: u32, key: &[u8], flag: &WatchFlag, had_expired: bool) -> bool {
+        let watchers = self.0.entry(key.into()).or_default();
+        let is_new = !watchers.iter().any(|one| one.is(db, flag));
+        if is_new {
+            watchers.push(Watcher { flag: flag.clone(), db, had_expired });
+        }
+        is_new
     }
 
     pub(crate) fn remove(&mut self, db: u32, key: &[u8], flag: &WatchFlag) {
-        let place = (db, key.into());
-        if let Some(watchers) = self.0.get_mut(&place) {
-            watchers.retain(|other| !Arc::ptr_eq(&other.flag.0, &flag.0));
-            if watchers.is_empty() {
-                self.0.remove(&place);
-            }
+        let Some(watchers) = self.0.get_mut(key) else { return };
+        watchers.retain(|one| !one.is(db, flag));
+        if watchers.is_empty() {
+            self.0.remove(key);
+        }
+        if self.0.is_empty() {
+            self.0.shrink_to(KEPT_KEYS);
         }
     }
 
     /// Whether the key had expired when the owner of `flag` began to watch it, and is still there.
     pub(crate) fn had_expired(&self, db: u32, key: &[u8], flag: &WatchFlag) -> bool {
-        let watchers = self.0.get(&(db, key.into()));
-        watchers
-            .into_iter()
-            .flatten()
-            .any(|one| one.had_expired && Arc::ptr_eq(&one.flag.0, &flag.0))
+        self.0.get(key).into_iter().flatten().any(|one| one.had_expired && one.is(db, flag))
     }
 
     /// The key has changed, and is there.
@@ -78,7 +85,7 @@ impl Watchers {
         if self.0.is_empty() {
             return;
         }
-        for watcher in self.0.get(&(db, key.into())).into_iter().flatten() {
+        for watcher in self.0.get(key).into_iter().flatten().filter(|one| one.db == db) {
             watcher.flag.set_dirty();
         }
     }
@@ -89,14 +96,14 @@ impl Watchers {
         if self.0.is_empty() {
             return;
         }
-        for watcher in self.0.get_mut(&(db, key.into())).into_iter().flatten() {
+        for watcher in self.0.get_mut(key).into_iter().flatten().filter(|one| one.db == db) {
             watcher.becomes(Presence::Live, Presence::Absent);
         }
     }
 
     /// What becomes of some keys is not seen here any more.
     pub(crate) fn give_up(&self, mut is_given_up: impl FnMut(&[u8]) -> bool) {
-        let given_up = self.0.iter().filter(|((_, key), _)| is_given_up(key));
+        let given_up = self.0.iter().filter(|(key, _)| is_given_up(key));
         given_up.flat_map(|(_, watchers)| watchers).for_each(|watcher| watcher.flag.set_dirty());
     }
 
@@ -106,9 +113,9 @@ impl Watchers {
         db: u32,
         mut presence: impl FnMut(&[u8]) -> (Presence, Presence),
     ) {
-        for ((_, key), watchers) in self.0.iter_mut().filter(|((place, _), _)| *place == db) {
-            let (before, after) = presence(key);
-            for watcher in watchers {
+        for (key, watchers) in &mut self.0 {
+            for watcher in watchers.iter_mut().filter(|one| one.db == db) {
+                let (before, after) = presence(key);
                 watcher.becomes(before, after);
             }
         }
@@ -116,6 +123,10 @@ impl Watchers {
 }
 
 impl Watcher {
+    fn is(&self, db: u32, flag: &WatchFlag) -> bool {
+        self.db == db && Arc::ptr_eq(&self.flag.0, &flag.0)
+    }
+
     fn becomes(&mut self, before: Presence, after: Presence) {
         match (before, after, self.had_expired) {
             (Presence::Absent, Presence::Absent, _) | (_, Presence::Expired, true) => {}
@@ -123,5 +134,35 @@ impl Watcher {
             (Presence::Absent, Presence::Expired, false) => self.had_expired = true,
             _ => self.flag.set_dirty(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_another_key_in_each_database() {
+        let (mut watchers, first, second) = <(Watchers, WatchFlag, WatchFlag)>::default();
+        assert!(watchers.add(0, b"k", &first, false));
+        assert!(watchers.add(1, b"k", &first, false));
+        assert!(watchers.add(2, b"k", &second, false));
+        assert!(!watchers.add(1, b"k", &first, false));
+        watchers.remove(0, b"k", &first);
+        watchers.changed(0, b"k");
+        watchers.gone(0, b"k");
+        watchers.exchanged(0, |_| (Presence::Live, Presence::Absent));
+        assert!(!first.is_dirty() && !second.is_dirty());
+        watchers.changed(1, b"k");
+        assert!(first.is_dirty() && !second.is_dirty());
+    }
+
+    #[test]
+    fn the_room_of_many_keys_is_given_back() {
+        let (mut watchers, flag) = <(Watchers, WatchFlag)>::default();
+        let keys = || (0..1000_u32).map(u32::to_le_bytes);
+        keys().for_each(|key| assert!(watchers.add(0, &key, &flag, false)));
+        keys().for_each(|key| watchers.remove(0, &key, &flag));
+        assert!(watchers.is_empty() && watchers.0.capacity() < 100);
     }
 }

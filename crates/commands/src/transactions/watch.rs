@@ -59,12 +59,11 @@ fn watch(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (db, now) = (cx.session.db, cx.now);
     let watched: &mut Watched = cx.session.watched.get_or_insert_default();
     while let Some(key) = args.next() {
-        if !watched.keys.insert((db, key.into())) {
-            continue;
-        }
         let shard = cx.keys.shard_at(Place::of(key).shard()).ok_or(CommandError::Internal)?;
-        shard.watch(db, key, &watched.flag, now);
-        watched.len_bytes += name_bytes(key.len());
+        if shard.watch(db, key, &watched.flag, now) {
+            watched.keys.push((db, key.into()));
+            watched.len_bytes += name_bytes(key.len());
+        }
     }
     let count = u32::try_from(watched.keys.len()).unwrap_or(u32::MAX);
     cx.session.info.watching.store(count, Ordering::Relaxed);
