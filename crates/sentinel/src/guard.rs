@@ -6,8 +6,8 @@
 //! after [`JUDGE_WAIT_MS`]: it counts as subjectively down, and quorum, election and promotion take
 //! their usual way, if a healthy replica that may be promoted does not follow its history and has **both** a
 //! higher offset and more keys. Servers that tell their epochs are compared by these and the offset
-//! alone; one whose history began with nothing, and that nobody follows yet, has less than any replica with keys.
-//! Nor does what one was written since its start count while nobody follows it, for [`ALONE_MAX_SECONDS`].
+//! alone, or by their keys if the primary's history began with nothing and nobody follows it yet. What was written to it
+//! since its start does not count while nobody follows it, for [`ALONE_MAX_SECONDS`].
 //! The guard is on for every server, stock ones too, because it acts only when that replica
 //! has something to save; a primary that reloaded its data has as many keys and keeps its office.
 //!
@@ -86,11 +86,14 @@ impl Sentinel {
             let is_further = replica.epoch >= primary.epoch
                 && facts.offset > counted
                 && (replica.keys > primary.keys || replica.epoch.is_some());
+            // Offsets of two histories with nothing in common do not tell who holds more.
+            let is_richer =
+                if has_lost_all { is_young || replica.keys > primary.keys } else { is_further };
             replica.down_since.is_none()
                 && facts.priority != 0
                 && !(facts.link_up && is_in_step(replica))
                 && !self.never_synced(id)
-                && (is_further || has_lost_all)
+                && is_richer
         })
     }
 }

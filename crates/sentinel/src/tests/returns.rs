@@ -211,6 +211,31 @@ fn a_primary_that_has_begun_with_nothing_is_poorer_whatever_its_epoch_and_offset
     }
 }
 
+/// The replicas hold 500 keys, of a long history.
+#[test]
+fn a_primary_that_has_begun_with_nothing_stays_once_it_has_run_for_long_and_holds_as_many_keys() {
+    for (uptime_seconds, keys, epoch, is_replaced) in [
+        (ALONE_MAX_SECONDS - 1, 900, 1, true),
+        (ALONE_MAX_SECONDS, 500, 1, false),
+        (ALONE_MAX_SECONDS, 499, 1, true),
+        (ALONE_MAX_SECONDS, 0, 2, true),
+    ] {
+        let mut net = settled(151, 3, 2);
+        let [group, replid] = [(); 2].map(|()| RunId::generate(&mut net.random));
+        for server in net.servers.values_mut() {
+            (server.identity, server.offset, server.keys) = (Some((group, 1)), 1_000_000, 500);
+        }
+        net.run(2_000);
+        net.kill(1);
+        net.restart(1);
+        let back = net.servers.get_mut(&1).unwrap();
+        (back.identity, back.replid, back.offset) = (Some((group, epoch)), replid, 9_999);
+        (back.uptime_seconds, back.keys) = (uptime_seconds, keys);
+        let moved = net.run_until(20_000, |net| net.moved_from(1));
+        assert_eq!(moved, is_replaced, "{uptime_seconds} {keys} {epoch}");
+    }
+}
+
 /// The replicas hold 200 and 300 bytes. The primary was started with a file of `loaded`, and has come to 1,000 alone.
 #[test]
 fn what_a_restarted_primary_has_taken_alone_counts_only_after_a_while() {
