@@ -134,6 +134,7 @@ impl Cluster {
         let is_new = remembered.is_none();
         let remembered = remembered.unwrap_or_else(|| Remembered::new(&mut random));
         let data_of = remembered.myself.id;
+        let standing = Standing::new(now, !remembered.myself.slots.is_empty());
         let mut cluster = Cluster {
             settings: Settings::default(),
             facts: Facts::default(),
@@ -153,7 +154,7 @@ impl Cluster {
             moved: None,
             current_epoch: remembered.current_epoch,
             voted_epoch: remembered.voted_epoch,
-            standing: Standing::new(now),
+            standing,
             election: None,
             hindrance: None,
             order: None,

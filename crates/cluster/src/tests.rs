@@ -47,12 +47,45 @@ fn equal_epochs_part() {
     }
     net.ok(1, "meet 127.0.0.1 7000");
     net.ok(2, "meet 127.0.0.1 7000");
-    net.run(10_000);
+    // Scripts take a higher epoch for a failover once the cluster is up.
+    net.wait(10_000, |net| agree(net, &[0, 1, 2]));
     let mut epochs: Vec<String> = (0..3).map(|host| net.info(host, "cluster_my_epoch")).collect();
     epochs.sort();
     epochs.dedup();
     assert_eq!(epochs.len(), 3);
-    assert!(agree(&mut net, &[0, 1, 2]));
+}
+
+#[test]
+fn a_primary_that_was_away_takes_no_epoch_before_it_serves() {
+    let is_vouched_for = |net: &mut Net| {
+        let now = net.now;
+        net.machine(0).is_vouched_for(now)
+    };
+    let holds_back = |net: &mut Net| {
+        net.wait(1_000, is_vouched_for);
+        let now = net.now;
+        !net.machine(0).is_up() && net.machine(0).may_be_replaced(now)
+    };
+    let mut net = Net::cluster(3, 0);
+    net.kill(0);
+    net.start(0);
+    assert!(holds_back(&mut net));
+
+    // Also one whose cluster has never been up, for it lacks slots.
+    let mut net = Net::new(4);
+    for host in 0..3 {
+        net.ok(host, &format!("addslots {host}"));
+        net.ok(host + 1, "meet 127.0.0.1 7000");
+    }
+    net.run(5_000);
+    let primary = net.id(0);
+    net.ok(3, &format!("replicate {primary}"));
+    net.run(1_000);
+    net.cut.extend([(0, 1), (0, 2)]);
+    net.wait(1_000, |net| !is_vouched_for(net));
+    net.run(100);
+    net.cut.clear();
+    assert!(holds_back(&mut net));
 }
 
 #[test]
