@@ -38,6 +38,8 @@ pub struct Options {
     /// This sentinel's own password: sent to other sentinels where `sentinel-pass` is not set, as
     /// stock does.
     pub own_password: Vec<u8>,
+    /// Whether the script at a path can be run; without this, all can.
+    pub can_run: Option<fn(&[u8]) -> bool>,
 }
 
 /// A sentinel without I/O.
@@ -48,6 +50,7 @@ pub struct Sentinel {
     pub(crate) my_id: RunId,
     pub(crate) port: u16,
     pub(crate) own_password: Vec<u8>,
+    pub(crate) can_run: Option<fn(&[u8]) -> bool>,
     pub(crate) current_epoch: u64,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) instances: BTreeMap<InstanceId, Instance>,
@@ -83,6 +86,7 @@ impl Sentinel {
             my_id: config.my_id.unwrap_or(fresh_id),
             port: options.port,
             own_password: options.own_password,
+            can_run: options.can_run,
             current_epoch: config.current_epoch,
             groups: BTreeMap::new(),
             instances: BTreeMap::new(),

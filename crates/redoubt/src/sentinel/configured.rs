@@ -1,9 +1,9 @@
 //! What the user has configured: the `sentinel ...` lines of all files, read before anything is started,
 //! so that a mistake is told with its file, its line and what stands there.
 
+use super::scripts::can_run;
 use ::sentinel::{Config, Line};
 use conf::{ForeignLine, LoadError, Loaded, Origin};
-use rustix::fs::{Access, access};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -30,7 +30,7 @@ pub(crate) fn configured(loaded: &Loaded) -> Result<Config, LoadError> {
     for (index, line) in words.iter().enumerate() {
         if let Some((script, error)) = Config::script_of(line)
             && !script.is_empty()
-            && access(Path::new(&dir).join(OsStr::from_bytes(script)), Access::EXEC_OK).is_err()
+            && !can_run(Path::new(&dir).join(OsStr::from_bytes(script)).as_os_str().as_bytes())
         {
             return refuse(index, error.to_string());
         }

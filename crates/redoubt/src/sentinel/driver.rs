@@ -132,7 +132,8 @@ impl Driver {
         let names = resolver.look_up(&config.host_names());
         let own_password = options.users.password.clone();
         let accounts = Accounts::new(options.users.clone()).map_err(StartError::Users)?;
-        let machine_options = ::sentinel::Options { config, names, port, own_password };
+        let can_run: Option<fn(&[u8]) -> bool> = Some(super::scripts::can_run);
+        let machine_options = ::sentinel::Options { config, names, port, own_password, can_run };
         let now = clock::monotonic();
         let machine = Sentinel::new(machine_options, Random::from_system(), now);
         let driver = Driver {

@@ -6,6 +6,7 @@
 
 use super::Signal;
 use ::sentinel::{ScriptEnd, ScriptId};
+use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -133,6 +134,11 @@ fn without_start(error: &io::Error) -> ScriptEnd {
         Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE) => NO_CHILD,
         _ => CANNOT_RUN,
     }
+}
+
+/// Whether there is something at `path` that this process may run.
+pub(super) fn can_run(path: &[u8]) -> bool {
+    access(path, Access::EXEC_OK).is_ok()
 }
 
 fn start(words: Vec<Vec<u8>>) -> io::Result<Child> {

@@ -346,6 +346,29 @@ fn a_script_gets_its_words_as_they_are() {
     handle.stop();
 }
 
+/// The texts are stock's.
+#[test]
+fn no_script_is_set_that_cannot_be_run() {
+    let place = Place::new();
+    let lines = [&place.monitor("g", 2), "deny-scripts-reconfig no"];
+    let handle = start(place.options(&lines)).unwrap();
+    let mut talk = Talk::with(&handle);
+    let plain = place.file("plain");
+    std::fs::write(&plain, "").unwrap();
+    for (option, purpose) in [
+        ("notification-script", "Notification"),
+        ("client-reconfig-script", "Client reconfiguration"),
+    ] {
+        let mut set = |path: &str| talk.say(&format!("SENTINEL SET g {option} {path}"), 1);
+        let refusal = [format!("-ERR {purpose} script seems non existing or non executable")];
+        assert_eq!(set(&place.file("missing").display().to_string()), refusal);
+        assert_eq!(set(&plain.display().to_string()), refusal);
+        assert_eq!(set("/bin/true"), ["+OK"]);
+        assert_eq!(set("\"\""), ["+OK"]);
+    }
+    handle.stop();
+}
+
 #[test]
 fn it_listens_on_every_address_of_a_name() {
     let place = Place::new();

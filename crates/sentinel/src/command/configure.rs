@@ -119,8 +119,14 @@ impl Sentinel {
         let name = if option == VALKEYS_REBOOT { REBOOT } else { option };
         let mut setting = setting::find(settings.table(), name.as_bytes(), Place::Commands)
             .ok_or_else(unknown)?;
-        if matches!(setting.value, Value::Script(..)) && self.settings.deny_scripts_reconfig {
-            return Err(SCRIPTS_DENIED.to_owned());
+        if let Value::Script(_, purpose) = setting.value {
+            if self.settings.deny_scripts_reconfig {
+                return Err(SCRIPTS_DENIED.to_owned());
+            }
+            // The next start would refuse the file that names it.
+            if !value.is_empty() && self.can_run.is_some_and(|can_run| !can_run(value)) {
+                return Err(format!("ERR {purpose} script seems non existing or non executable"));
+            }
         }
         setting.set(value).ok_or_else(invalid)?;
         let is_secret = matches!(setting.value, Value::Secret(_));
