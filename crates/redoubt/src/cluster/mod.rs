@@ -18,6 +18,7 @@ mod keeper;
 mod links;
 mod mover;
 mod movers;
+mod pace;
 mod settings;
 mod slot_keys;
 

@@ -10,6 +10,7 @@ mod tail;
 mod target;
 
 use super::Shared;
+use super::pace::Pace;
 use ::cluster::{Errand, Phase};
 use base::{Millis, Offset, RunId, clock};
 use copied::Copied;
@@ -180,6 +181,7 @@ impl Mover<'_> {
     fn copy(&mut self) -> Result<(), String> {
         self.carry_on(Phase::Copying)?;
         let (slots, mut portions) = (self.errand.slots.clone(), 0);
+        let mut pace = Pace::begin();
         for slot in slots.iter().map(Slot) {
             let mut after = None;
             while after != Some(u64::MAX) {
@@ -193,6 +195,8 @@ impl Mover<'_> {
                 for parcel in &keys {
                     self.target.restore(parcel)?;
                 }
+                self.target.let_catch_up()?;
+                pace.after(keys.len());
                 after = Some(through);
                 portions += 1;
                 if portions % PORTIONS == 0 {

@@ -4,6 +4,7 @@
 //! that had to go.
 
 use super::Shared;
+use super::pace::Pace;
 use ::cluster::{Arrivals, SlotSet};
 use engine::pipeline::Worker;
 use keyspace::Slot;
@@ -83,12 +84,14 @@ fn run(shared: &Shared, chores: &Receiver<Chore>) {
 }
 
 fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
-    let mut deleted = 0;
+    let (mut deleted, mut pace) = (0, Pace::begin());
     for slot in lost.iter() {
         let routes = shared.node.slots.routes();
         // It may have come back meanwhile, or be on its way.
         let is_gone = !routes.is_ours(slot) && !routes.open.contains_key(&slot);
-        deleted += if is_gone { worker.drop_slots([Slot(slot)]) } else { 0 };
+        let keys = if is_gone { worker.drop_slots([Slot(slot)]) } else { 0 };
+        deleted += keys;
+        pace.after(keys);
     }
     if deleted > 0 {
         tracing::warn!("Deleted {deleted} keys of {} slots that another node has", lost.len());
@@ -98,8 +101,11 @@ fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
 /// Brings the keys of slots to where clients find them, who wait for it.
 fn settle_all(shared: &Shared, worker: &mut Worker<'_>, slots: &SlotSet) {
     let (mut settled, mut keys) = (SlotSet::default(), 0);
+    let mut pace = Pace::begin();
     for slot in slots.iter() {
-        keys += worker.settle_slots([Slot(slot)]);
+        let of_slot = worker.settle_slots([Slot(slot)]);
+        keys += of_slot;
+        pace.after(of_slot);
         settled.insert(slot);
         if keys >= SETTLED_AT_ONCE {
             shared.settled(&settled);

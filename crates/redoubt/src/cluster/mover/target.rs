@@ -10,6 +10,8 @@ use wireclient::{Address, Client, ClientError};
 
 /// Requests that may lack their answers.
 const AHEAD_MAX: usize = 1_024;
+/// So many while keys are copied, which is in no hurry: the target's clients wait behind what it gets at once.
+const COPIED_AHEAD_MAX: usize = 128;
 
 /// What the target says to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +62,16 @@ impl Target {
         }
         self.client.send(words).map_err(lost)?;
         self.awaited += 1;
-        if self.awaited >= AHEAD_MAX { self.await_until(AHEAD_MAX / 2) } else { Ok(()) }
+        self.stay_within(AHEAD_MAX)
+    }
+
+    /// Waits, between two portions of keys, until the target has taken in most of them.
+    pub(super) fn let_catch_up(&mut self) -> Result<(), String> {
+        self.stay_within(COPIED_AHEAD_MAX)
+    }
+
+    fn stay_within(&mut self, ahead: usize) -> Result<(), String> {
+        if self.awaited >= ahead { self.await_until(ahead / 2) } else { Ok(()) }
     }
 
     /// Sends a key.
