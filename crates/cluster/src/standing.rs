@@ -27,7 +27,7 @@ pub(crate) struct Standing {
     /// A primary does not find the cluster up before.
     not_before: Millis,
     /// This node has started without slots, has not served yet, and has not been out of touch while it had a replica.
-    is_new: bool,
+    is_joining: bool,
     /// This node has become a primary, and its file does not say so yet.
     pub(crate) is_new_in_office: bool,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Standing {
 impl Standing {
     pub(crate) fn new(now: Millis, has_slots: bool) -> Standing {
         let not_before = now + AFTER_START;
-        Standing { is_up: false, not_before, is_new: !has_slots, is_new_in_office: false }
+        Standing { is_up: false, not_before, is_joining: !has_slots, is_new_in_office: false }
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -62,7 +62,7 @@ impl Cluster {
         if let Some(wait) = rejoins {
             self.standing.not_before = self.standing.not_before.max(now + wait);
             if self.replicas(self.myself.id).next().is_some() {
-                self.standing.is_new = false;
+                self.standing.is_joining = false;
             }
         }
         let is_up = rejoins.is_none() && (!self.settings.needs_all_slots || self.all_slots_work());
@@ -70,7 +70,7 @@ impl Cluster {
         if is_up == self.standing.is_up || is_up && is_too_soon {
             return;
         }
-        (self.standing.is_up, self.standing.is_new) = (is_up, false);
+        (self.standing.is_up, self.standing.is_joining) = (is_up, false);
         let word = if is_up { "ok" } else { "fail" };
         self.log(Level::Notice, format!("Cluster state changed: {word}"));
         self.duty_changed();
@@ -100,7 +100,7 @@ impl Cluster {
     /// takes no new epoch then: that would beat the successor's, and undo all that was written there.
     pub(crate) fn may_be_replaced(&self, now: Millis) -> bool {
         // The primaries of a new cluster part their equal epochs while they wait to serve.
-        let has_waited = self.standing.is_new || now >= self.standing.not_before;
+        let has_waited = self.standing.is_joining || now >= self.standing.not_before;
         let is_heard = has_waited && self.is_vouched_for(now);
         self.myself.is_voter() && (!is_heard || self.owes_answers)
     }

@@ -35,6 +35,13 @@ impl Net {
         format!("takeslots {} {above} 0 9", errand.name)
     }
 
+    /// The first node hears that nothing has come of it.
+    fn give_up(&mut self, errand: &Errand, why: &str) {
+        let now = self.now;
+        self.machine(0).handle_given_up(now, errand.name, why);
+        self.perform(0);
+    }
+
     /// A node takes an epoch above that under which anybody claims what it has granted.
     fn outbid(&mut self, host: usize) {
         let now = self.now;
@@ -128,9 +135,7 @@ fn a_claim_that_nobody_heard_is_void_once_the_slots_went_back() {
     let is_asked = |net: &mut Net| net.machine(0).other_end(errand.name).map(|at| at.port);
     net.wait(5_000, |net| is_asked(net) == Some(7_004));
     assert!(net.answer(4, &take).starts_with("NOTTAKEN "));
-    let now = net.now;
-    net.machine(0).handle_given_up(now, errand.name, "refused");
-    net.perform(0);
+    net.give_up(&errand, "refused");
     net.start(1);
     net.run(5_000);
     assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
@@ -147,9 +152,7 @@ fn a_successor_takes_what_was_granted_to_its_primary() {
         let above = net.machine(0).current_epoch;
         net.machine(4).note_grant(errand.slots.clone(), above);
         if goes_back {
-            let now = net.now;
-            net.machine(0).handle_given_up(now, errand.name, "refused");
-            net.perform(0);
+            net.give_up(&errand, "refused");
             net.run(100);
         }
         net.kill(1);
@@ -241,9 +244,7 @@ fn a_source_claims_again_what_its_target_has_refused() {
     net.outbid(0);
     net.run(1_000);
     assert_eq!(net.machine(2).unclaimed, errand.slots);
-    let now = net.now;
-    net.machine(0).handle_given_up(now, errand.name, "refused");
-    net.perform(0);
+    net.give_up(&errand, "refused");
     net.run(1_000);
     assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
     assert!(net.machine(2).unclaimed.is_empty());
@@ -314,9 +315,7 @@ fn a_restarted_source_asks_what_has_become_of_its_grant() {
     assert_eq!(net.machine(0).next_errand(), None);
     assert!(net.machine(0).transfers.known[0].created > base::Millis(0));
     assert!(net.answer(1, &take).starts_with("NOTTAKEN "));
-    let now = net.now;
-    net.machine(0).handle_given_up(now, errand.name, "refused");
-    net.perform(0);
+    net.give_up(&errand, "refused");
     net.kill(0);
     net.start(0);
     net.run(3_000);
@@ -333,9 +332,7 @@ fn a_source_that_was_replaced_does_not_come_back_by_a_refusal() {
     net.cut.extend((1..6).map(|host| (0, host)));
     net.wait(10_000, |net| net.machine(3).myself.is_primary());
     net.machine(0).current_epoch = net.machine(3).current_epoch;
-    let now = net.now;
-    net.machine(0).handle_given_up(now, errand.name, "refused");
-    net.perform(0);
+    net.give_up(&errand, "refused");
     net.cut.clear();
     net.run(5_000);
     assert!(net.has(3, &errand.slots) && agree(&mut net, &[0, 1, 2, 3, 4, 5]));
@@ -365,9 +362,7 @@ fn a_target_that_was_out_of_touch_gives_way() {
     net.cut.extend([(1, 0), (1, 2)]);
     assert_eq!(text_of(&net.command_of(1, LINK, &take).reply), "OK");
     net.run(3_000);
-    let now = net.now;
-    net.machine(0).handle_given_up(now, errand.name, "cancelled");
-    net.perform(0);
+    net.give_up(&errand, "cancelled");
     net.cut.clear();
     net.run(8_000);
     assert!(net.has(0, &errand.slots) && agree(&mut net, &[0, 1, 2]));
