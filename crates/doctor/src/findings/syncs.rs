@@ -1,7 +1,7 @@
 //! Replicas that get everything anew, again and again, and replicas that get nothing.
 
 use super::{Finding, Step, group, set};
-use crate::seen::Seen;
+use crate::seen::{Seen, Server};
 use wireclient::bytes;
 
 /// So many replicas that could not continue are no accident.
@@ -15,7 +15,10 @@ const LINK_DOWN_MAX_S: u64 = 10;
 
 /// Replicas wanted to continue, and the backlog no longer had what they lacked.
 pub(super) fn storm(seen: &Seen, findings: &mut Vec<Finding>) {
-    for primary in seen.servers.iter().filter(|server| server.number("sync_full") > 0) {
+    // Each replica has a first full sync; one of stock that was a primary before even asks to continue then.
+    let has_repeated =
+        |server: &&Server| server.number("sync_full") > server.replicas().len() as u64;
+    for primary in seen.servers.iter().filter(has_repeated) {
         let (failed, backlog) =
             (primary.number("sync_partial_err"), primary.number("repl_backlog_size"));
         let wanted = (primary.write_rate * HELD_S).max(BACKLOG_BYTES_MIN).next_power_of_two();
@@ -100,6 +103,16 @@ mod tests {
                 [1, 2].map(|port| format!("{port}: CONFIG SET repl-backlog-size {size}")).into()
             });
             assert_eq!(words, expected, "{fields} {rate}");
+        }
+    }
+
+    #[test]
+    fn the_first_full_sync_of_each_replica_is_no_storm() {
+        for (full, expected) in [(2, &[][..]), (3, &["full-resyncs"])] {
+            let fields =
+                format!("sync_full:{full}\r\nsync_partial_err:2\r\nrepl_backlog_size:1024");
+            let servers = vec![primary(1, &fields, &[2, 3]), replica(2, "", 1), replica(3, "", 1)];
+            assert_eq!(names(storm, &Seen { servers, ..Seen::default() }), expected, "{full}");
         }
     }
 

@@ -190,6 +190,9 @@ fn two_primaries(doctor: &Doctor<'_>, program: &Program) -> Outcome {
 /// Two replicas lack more than the primary has kept.
 fn full_resyncs(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let mut nodes = servers(doctor, program, "syncs", 2, &["repl-backlog-size 16kb".to_owned()])?;
+    // Stock's replicas try to continue their own history at first, and that is counted too.
+    let refused = |primary: &Node| primary.info("stats", "sync_partial_err").parse::<u64>().ok();
+    let expected = refused(&nodes[0]).ok_or_else(|| Failure::new("no sync_partial_err"))? + 2;
     for node in &mut nodes[1..] {
         node.process().into_iter().for_each(|process| process.signal(Signal::STOP));
     }
@@ -198,9 +201,7 @@ fn full_resyncs(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     for node in &mut nodes[1..] {
         node.process().into_iter().for_each(|process| process.signal(Signal::CONT));
     }
-    wait::until("full syncs", TROUBLE_MS, || {
-        (nodes[0].info("stats", "sync_partial_err") == "2").then_some(())
-    })?;
+    wait::until("full syncs", TROUBLE_MS, || (refused(&nodes[0])? == expected).then_some(()))?;
     nodes[1..].iter().try_for_each(Node::linked)?;
     doctor.mend(&[nodes[0].port], "full-resyncs")?;
     let name = "repl-backlog-size";
