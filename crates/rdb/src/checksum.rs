@@ -1,20 +1,17 @@
 //! The checksum at the end of a snapshot: CRC-64 with the Jones polynomial, initial value 0.
 //!
-//! It is taken over every byte from the magic to the END opcode. Sixteen tables of 256 entries
-//! (32 KB, made at compile time) let it take 16 bytes a step.
+//! It is taken over every byte from the magic to the END opcode.
 
-use crc::{CRC_64_REDIS, Crc, Table};
-
-static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
+use crc_fast::{CrcAlgorithm, Digest};
 
 /// A checksum in the making.
 #[derive(Clone)]
-pub struct Checksum(crc::Digest<'static, u64, Table<16>>);
+pub struct Checksum(Digest);
 
 impl Checksum {
     /// The checksum of nothing.
     pub fn new() -> Checksum {
-        Checksum(CRC.digest())
+        Checksum(Digest::new(CrcAlgorithm::Crc64Redis))
     }
 
     /// Adds bytes.
@@ -24,7 +21,7 @@ impl Checksum {
 
     /// The checksum of the bytes so far.
     pub fn value(&self) -> u64 {
-        self.0.clone().finalize()
+        self.0.finalize()
     }
 }
 
@@ -55,5 +52,24 @@ mod tests {
         pieces.update(b"56789");
         assert_eq!(pieces.value(), whole.value());
         assert_eq!(Checksum::new().value(), 0);
+    }
+
+    /// Long inputs take other ways through the processor than nine bytes do.
+    #[test]
+    fn any_length_cut_anywhere_gives_what_division_bit_by_bit_does() {
+        const JONES_REFLECTED: u64 = 0xad93_d235_94c9_35a9_u64.reverse_bits();
+        let divide = |register: u64, &byte: &u8| {
+            let shift = |register: u64, _| (register >> 1) ^ ((register & 1) * JONES_REFLECTED);
+            (0..8).fold(register ^ u64::from(byte), shift)
+        };
+        let mut random = base::random::Random::from_seed(1);
+        let bytes: Vec<u8> = (0..600).flat_map(|_| random.next_u64().to_le_bytes()).collect();
+        for len in (0..1100).chain([bytes.len()]) {
+            let (front, back) = bytes[..len].split_at(len % 37 * len / 36);
+            let mut sum = Checksum::new();
+            sum.update(front);
+            sum.update(back);
+            assert_eq!(sum.value(), bytes[..len].iter().fold(0, divide), "{len}");
+        }
     }
 }
