@@ -188,6 +188,9 @@ impl Keyspace {
 
     fn walk_buckets(&self, walk: &Arc<Walk>, reached: &mut Reached) {
         let mut shard = self.lock(reached.shard);
+        if let Some(db) = shard.db(reached.db) {
+            db.table.prefetch_scan(reached.cursor, WALK_STEP_BUCKETS);
+        }
         for _ in 0..WALK_STEP_BUCKETS {
             let Some(db) = shard.next_db(reached.db) else { break };
             if db != reached.db {

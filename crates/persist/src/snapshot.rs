@@ -331,7 +331,7 @@ impl<W: io::Write> Sink<'_, W> {
 
     fn write_piece(&mut self, piece: &Piece) -> io::Result<()> {
         self.select(piece.db)?;
-        piece.draft.write(&mut self.packing, |bytes| self.writer.records(bytes))
+        piece.draft.write(&mut self.packing, &mut |bytes| self.writer.records(bytes))
     }
 
     fn write(&mut self, db: u32, bytes: &[u8]) -> io::Result<()> {

@@ -107,6 +107,23 @@ impl Chain {
         self.find(tag, |_| true).map(entry_lines)
     }
 
+    /// Prefetches the bucket.
+    pub(crate) fn prefetch_bucket(self) {
+        Lines::one(self.bucket).prefetch();
+    }
+
+    /// Prefetches the overflow, if there is one.
+    pub(crate) fn prefetch_overflow(self) {
+        if let Some(overflow) = self.first().next() {
+            Lines::one(overflow.slots).prefetch();
+        }
+    }
+
+    /// Prefetches header, key and what small value there is of every entry.
+    pub(crate) fn prefetch_values(self) {
+        self.for_each(|slot| entry_lines(slot).0.prefetch());
+    }
+
     /// Prefetches every entry.
     pub(crate) fn prefetch_all(self) {
         self.for_each(|slot| prefetch(untagged(read(slot))));

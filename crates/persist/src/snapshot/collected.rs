@@ -109,7 +109,7 @@ impl Collected {
     /// Appends `draft` to `out`, packed.
     fn pack(&self, draft: &Draft, out: &mut Vec<u8>) {
         let mut packing = self.records.packing.lock();
-        let written = draft.write(&mut packing, |bytes| {
+        let written = draft.write(&mut packing, &mut |bytes| {
             out.extend_from_slice(bytes);
             Ok(())
         });

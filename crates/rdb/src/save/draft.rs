@@ -78,7 +78,7 @@ impl Draft {
     pub fn write(
         &self,
         encoder: &mut Encoder,
-        mut write: impl FnMut(&[u8]) -> io::Result<()>,
+        write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let (mut rest, mut gaps, mut out) = (&self.bytes[..], &self.gaps[..], Vec::new());
         while let Some(gap) = take_length(&mut gaps) {
@@ -209,11 +209,11 @@ mod tests {
 
     fn written(draft: &Draft) -> Vec<u8> {
         let mut out = Vec::new();
-        let write = |bytes: &[u8]| {
+        let mut write = |bytes: &[u8]| {
             out.extend_from_slice(bytes);
             Ok(())
         };
-        draft.write(&mut Encoder::new(true), write).unwrap();
+        draft.write(&mut Encoder::new(true), &mut write).unwrap();
         out
     }
 

@@ -3,10 +3,11 @@
 //! A cursor visits one bucket; the `linear` module says why that keeps SCAN's guarantees.
 
 use super::Table;
-use crate::chain::Word;
+use crate::chain::{Chain, Word};
 use crate::entry::Entry;
 use crate::linear::next_cursor;
 use base::random::Random;
+use std::iter;
 
 /// Slots among which `random` chooses: with longer chains (less than one in a thousand) it prefers the
 /// entries of shorter ones a little.
@@ -40,6 +41,17 @@ impl<B> Table<B> {
             visit(unsafe { &mut *slot.cast::<Entry<B>>() });
         });
         next
+    }
+
+    /// Asks the processor for what so many calls of [`Table::scan`] from `cursor` on will look at. Bucket, overflow and
+    /// entries are each named by the one before: for all buckets at once that is three waits, not three for each.
+    pub fn prefetch_scan(&self, cursor: u64, buckets: usize) {
+        let next = |&(_, next): &(usize, u64)| self.step(next).filter(|_| next != 0);
+        let steps = || iter::successors(self.step(cursor), next).take(buckets);
+        let chains = || steps().map(|(bucket, _)| self.chain(bucket));
+        chains().for_each(Chain::prefetch_bucket);
+        chains().for_each(Chain::prefetch_overflow);
+        chains().for_each(Chain::prefetch_values);
     }
 
     /// As [`Table::scan_mut`], and takes out every entry for which `remove` holds, giving it to
