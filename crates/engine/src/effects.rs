@@ -376,7 +376,10 @@ impl Effects {
         if self.in_transaction {
             return self.join(node, db, request);
         }
-        let alone = self.batched == 0 && node.originates();
+        if !node.originates() {
+            return;
+        }
+        let alone = self.batched == 0;
         match self.logging {
             Logging::AsItCame if self.dirty > 0 => {
                 self.counted = if alone { count(node, db, request) } else { None };

@@ -84,15 +84,15 @@ const fn tables() -> [[u16; 256]; STEP] {
 #[allow(clippy::many_single_char_names, reason = "bytes of a step, in order")]
 fn after_step(register: u16, step: [u8; STEP]) -> u16 {
     let [high, low] = register.to_be_bytes();
-    let [a, b, c, d, e, f, g, h] = step.map(usize::from);
-    TABLES[7][a ^ usize::from(high)]
-        ^ TABLES[6][b ^ usize::from(low)]
-        ^ TABLES[5][c]
-        ^ TABLES[4][d]
-        ^ TABLES[3][e]
-        ^ TABLES[2][f]
-        ^ TABLES[1][g]
-        ^ TABLES[0][h]
+    let [a, b, c, d, e, f, g, h] = step;
+    TABLES[7][usize::from(a ^ high)]
+        ^ TABLES[6][usize::from(b ^ low)]
+        ^ TABLES[5][usize::from(c)]
+        ^ TABLES[4][usize::from(d)]
+        ^ TABLES[3][usize::from(e)]
+        ^ TABLES[2][usize::from(f)]
+        ^ TABLES[1][usize::from(g)]
+        ^ TABLES[0][usize::from(h)]
 }
 
 #[inline]

@@ -15,9 +15,14 @@
 use crate::sums::{Sums, border};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use structures::Lines;
 
 /// The size of a segment.
 pub const SEGMENT_BYTES: usize = 1 << 20;
+
+/// How far behind the end of the tail memory is fetched. A segment has left the processor's caches when it is used again,
+/// and the log's lock cannot be let go before what was written under it has arrived.
+const AHEAD_BYTES: usize = 512;
 
 /// Bytes that will never change, beginning at offset `start`.
 #[derive(Debug)]
@@ -98,6 +103,7 @@ impl Segments {
                 sealed = true;
             }
         }
+        Lines::two(self.tail.bytes.as_ptr_range().end.wrapping_add(AHEAD_BYTES)).prefetch();
         sealed
     }
 

@@ -25,6 +25,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Bytes of an error or a request that a log line shows.
 const SHOWN_BYTES_MAX: usize = 256;
+/// Bytes of a reply for which room is kept.
+const REPLY_BYTES_KEPT: usize = 4 << 10;
 
 /// What became of a command of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +103,11 @@ impl Worker<'_> {
         if !current() {
             return Ok(Applied::Overtaken);
         }
-        if writes_one_key(&prepared) && session.queue.is_none() {
+        if let Some(command) = prepared.command
+            && writes_one_key(&prepared)
+            && session.queue.is_none()
+        {
+            self.begin_timing(command, prepared.is_followed);
             return self.apply_all(session, &[(request, prepared)], raw, current);
         }
         if is(request, b"multi") {
@@ -146,16 +152,31 @@ impl Worker<'_> {
         raw: &[u8],
         current: &dyn Fn() -> bool,
     ) -> Result<Applied, String> {
+        let mut reply = std::mem::take(&mut self.unsent_reply);
+        let applied = self.lock_and_apply(session, requests, raw, &mut reply, current);
+        reply.clear();
+        reply.shrink_to(REPLY_BYTES_KEPT);
+        self.unsent_reply = reply;
+        applied
+    }
+
+    fn lock_and_apply(
+        &mut self,
+        session: &mut Session,
+        requests: &[(Request<'_>, Prepared)],
+        raw: &[u8],
+        reply: &mut Vec<u8>,
+        current: &dyn Fn() -> bool,
+    ) -> Result<Applied, String> {
         let keyspace = &self.node.keyspace;
         let (all, mut shards) = shards_of(requests);
-        let mut reply = Vec::new();
         if requests.iter().any(|(_, prepared)| runs_script(prepared)) {
             let reservation = self.reserve();
             if !current() {
                 return Ok(Applied::Overtaken);
             }
             let apply = |call: &mut Call<'_, '_>| call.apply(requests, raw);
-            return self.run_program(&reservation, session, &mut reply, apply);
+            return self.run_program(&reservation, session, reply, apply);
         }
         if all {
             return self.alone(|worker, alone| {
@@ -163,14 +184,14 @@ impl Worker<'_> {
                     return Ok(Applied::Overtaken);
                 }
                 let mut locks = LockSet::all(keyspace);
-                worker.call(session, &mut locks, Some(alone), &mut reply).apply(requests, raw)
+                worker.call(session, &mut locks, Some(alone), reply).apply(requests, raw)
             });
         }
         loop {
             let locks = LockSet::keys(keyspace, &mut shards);
             let is_taken = shards.iter().any(|&shard| self.node.taken.holds(shard));
             if let Some(mut locks) = locks.filter(|_| !is_taken) {
-                return self.call(session, &mut locks, None, &mut reply).apply(requests, raw);
+                return self.call(session, &mut locks, None, reply).apply(requests, raw);
             }
             self.leave();
             if is_taken {

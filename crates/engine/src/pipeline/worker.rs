@@ -26,6 +26,8 @@ pub struct Worker<'n> {
     /// Waiters that could not be served under the locks of whoever made their key ready.
     pub(super) deferred: VecDeque<(DbKey, Arc<Waiting>)>,
     pub(super) stats: Arc<LoopStats>,
+    /// Room for what a command of a stream answers.
+    pub(super) unsent_reply: Vec<u8>,
     /// A program runs on this thread that takes what it touches.
     pub(super) runs_program: bool,
     /// What runs scripts and functions.
@@ -54,6 +56,7 @@ impl<'n> Worker<'n> {
             effects,
             deferred: VecDeque::new(),
             stats: node.stats.add_loop(node.table.all().len()),
+            unsent_reply: Vec::new(),
             runs_program: false,
             interpreter: Interpreter::default(),
             followed: None,
