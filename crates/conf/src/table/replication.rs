@@ -36,7 +36,7 @@ macro_rules! replication_settings {
             Row::flag("replica-ignore-disk-write-errors", false);
         /// How much of the stream is kept for replicas that come back.
         repl_backlog_size: Number = Row::bytes("repl-backlog-size", MB, 1, LONG).acts(&[Backlog]);
-        /// How much of the stream is kept on disk behind that, for replicas that come back late; 0 is none.
+        /// How much of the stream is kept on disk behind that, for replicas that lack more; 0 is none.
         repl_backlog_disk_size: Number =
             Row::bytes("repl-backlog-disk-size", 0, 0, LONG).hidden();
         /// Lets writes wait for a replica that reads them too slowly, before it exceeds its output limit.

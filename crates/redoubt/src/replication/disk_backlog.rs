@@ -1,5 +1,5 @@
-//! The stream from before what the log holds in memory, for replicas that were away for long
-//! (`repl-backlog-disk-size`).
+//! The stream from before what the log holds in memory, for replicas that were away for long, or lack more than memory
+//! may hold for them (`repl-backlog-disk-size`).
 //!
 //! A thread reads the log as a replica does, and appends it to files without names in the data directory. The oldest file
 //! goes when there are more bytes than the setting allows. A replica that continues from there is sent the files, and
@@ -87,6 +87,11 @@ impl DiskBacklog {
         let state = self.state.lock();
         let is_current = state.generation == self.node.log.generation();
         state.parts.front().filter(|_| is_current).map(|part| part.start)
+    }
+
+    /// Whether the files, and the log behind them, hold the stream from `at` on.
+    pub(super) fn reaches_back_to(&self, at: Offset) -> bool {
+        self.first().is_some_and(|first| first <= at)
     }
 
     /// Appends at most `max` bytes from `at` on to `out`; zero if they are on their way to the disk.

@@ -93,7 +93,7 @@ impl Shared {
             still_until: AtomicU64::new(0),
             inbound: Inbox::new()?,
             outbound: Inbox::new()?,
-            replicas: outbound::Replicas::new(told),
+            replicas: outbound::Replicas::new(told, Arc::clone(&disk_backlog)),
             disk_backlog,
             link_client: AtomicU64::new(0),
         })

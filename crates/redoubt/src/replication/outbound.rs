@@ -333,8 +333,8 @@ impl<'n> Outbound<'n> {
     fn start_stream(&mut self, now: Millis, id: ReplicaId, from: Offset) {
         let mut links = self.links();
         let Some(link) = links.by_client.get_mut(&id.0) else { return };
-        let held = link.held.take().filter(|reader| reader.position() == from);
-        link.stream = held.map(Source::from).or_else(|| {
+        let held = link.held.take().filter(|held| held.position() == from);
+        link.stream = held.or_else(|| {
             let state = self.node.replication.state();
             let same = state.history.replid == self.machine.history().replid;
             Source::open(&self.node.log, &self.shared.disk_backlog, from).filter(|_| same)

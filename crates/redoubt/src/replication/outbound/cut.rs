@@ -4,6 +4,7 @@
 //! writes a file without a name in the data directory first; then a thread copies that to the replicas.
 
 use super::fan::{Fan, Target};
+use super::source::Source;
 use super::{Message, Outbound};
 use base::disk::Scratch;
 use base::{Millis, RunId};
@@ -81,7 +82,7 @@ impl Outbound<'_> {
         let offset = cut.offset;
         for replica in replicas {
             if let Some(link) = self.links().by_client.get_mut(&replica.0) {
-                link.held = self.node.log.reader(offset).ok();
+                link.held = self.node.log.reader(offset).ok().map(Source::from);
             }
         }
         drop(alone);

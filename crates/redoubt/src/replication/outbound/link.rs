@@ -3,11 +3,12 @@
 use super::fan::Target;
 use super::pace::Pace;
 use super::source::Source;
+use crate::replication::disk_backlog::DiskBacklog;
 use base::{Millis, Offset};
 use conf::ClassLimit;
 use engine::Node;
 use engine::client::ClientInfo;
-use oplog::{ReadError, Reader};
+use oplog::{Log, ReadError};
 use resp::request::{Arguments, Limits, Parser, Progress};
 use std::io;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub(super) struct ReplicaLink {
     arguments: Arguments,
     input: Vec<u8>,
     /// The cursor at the cut of its snapshot.
-    pub(super) held: Option<Reader>,
+    pub(super) held: Option<Source>,
     /// The cursor of its stream.
     pub(super) stream: Option<Source>,
     /// A snapshot is being sent by another thread, which alone writes to the socket.
@@ -141,11 +142,26 @@ impl ReplicaLink {
 
     /// Bytes that the log keeps for this replica, and those to be sent.
     pub(super) fn behind(&self) -> u64 {
-        let held = self.held.as_ref().map_or(0, Reader::lag);
-        self.stream.as_ref().map_or(held, Source::held_bytes) + self.unsent() as u64
+        self.source().map_or(0, Source::held_bytes) + self.unsent() as u64
     }
 
-    /// Whether it has fallen behind further than it may.
+    /// Where its stream goes on, or will begin.
+    fn source(&self) -> Option<&Source> {
+        self.stream.as_ref().or(self.held.as_ref())
+    }
+
+    /// Leaves what it lacks to the backlog on disk. False if that does not hold it.
+    pub(super) fn leave_memory(&mut self, log: &Arc<Log>, disk: &Arc<DiskBacklog>) -> bool {
+        let source = self.stream.as_mut().or(self.held.as_mut());
+        source.is_some_and(|source| source.leave_memory(log, disk))
+    }
+
+    /// Whether the backlog on disk has given up what it lacks.
+    pub(super) fn is_lost(&self) -> bool {
+        self.source().is_some_and(Source::is_lost)
+    }
+
+    /// Whether memory holds more for it than it may.
     pub(super) fn exceeds(&mut self, now: Millis, hard: u64, limits: &ClassLimit) -> bool {
         let behind = self.behind();
         self.info

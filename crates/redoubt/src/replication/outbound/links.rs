@@ -8,6 +8,7 @@
 //! history is still the one the replicas were told.
 
 use super::link::ReplicaLink;
+use crate::replication::disk_backlog::DiskBacklog;
 use crate::replication::{Shared, settings};
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset};
@@ -17,6 +18,7 @@ use engine::barrier::Watermark;
 use oplog::ReadError;
 use psync::history::History;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 
 /// The most of the log that a loop hands over itself: one send of some microseconds for each replica.
@@ -39,6 +41,7 @@ pub(super) struct Links {
     pub(super) by_client: BTreeMap<u64, ReplicaLink>,
     /// The history the replicas were told; the machine's, once it has told them.
     pub(super) told: History,
+    disk: Arc<DiskBacklog>,
 }
 
 /// What came of moving the log to the sockets.
@@ -50,9 +53,9 @@ pub(super) enum Pumped {
 }
 
 impl Replicas {
-    pub(in crate::replication) fn new(told: History) -> Replicas {
+    pub(in crate::replication) fn new(told: History, disk: Arc<DiskBacklog>) -> Replicas {
         Replicas {
-            links: Mutex::new(Rank::Replicas, Links { by_client: BTreeMap::new(), told }),
+            links: Mutex::new(Rank::Replicas, Links { by_client: BTreeMap::new(), told, disk }),
             any: AtomicBool::new(false),
             seen: AtomicU64::new(0),
             asked: AtomicBool::new(false),
@@ -163,7 +166,9 @@ impl Links {
             sent_bytes += sent;
             if link.closing && link.lent.is_none() && link.unsent() == 0 {
                 ended.push((client, false));
-            } else if link.exceeds(now, hard, &limits) {
+            } else if link.is_lost()
+                || link.exceeds(now, hard, &limits) && !link.leave_memory(&node.log, &self.disk)
+            {
                 ended.push((client, true));
             }
         }

@@ -32,8 +32,34 @@ impl Source {
         if let Ok(reader) = log.reader(from) {
             return Some(Source::Log(reader));
         }
-        disk.first().filter(|&first| first <= from)?;
-        Some(Source::Disk { log: Arc::clone(log), disk: Arc::clone(disk), generation, at: from })
+        Source::on_disk(log, disk, generation, from)
+    }
+
+    fn on_disk(
+        log: &Arc<Log>,
+        disk: &Arc<DiskBacklog>,
+        generation: u64,
+        at: Offset,
+    ) -> Option<Source> {
+        let (log, files) = (Arc::clone(log), Arc::clone(disk));
+        disk.reaches_back_to(at).then_some(Source::Disk { log, disk: files, generation, at })
+    }
+
+    /// Goes on in the files, so that the log need hold nothing for it. False if they lack what comes next.
+    pub(super) fn leave_memory(&mut self, log: &Arc<Log>, disk: &Arc<DiskBacklog>) -> bool {
+        let generation = log.generation();
+        let on_disk = match self {
+            Source::Log(reader) if reader.is_current() => {
+                Source::on_disk(log, disk, generation, reader.position())
+            }
+            _ => None,
+        };
+        on_disk.map(|on_disk| *self = on_disk).is_some()
+    }
+
+    /// Whether it stands in files that have gone.
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self, Source::Disk { disk, at, .. } if !disk.reaches_back_to(*at))
     }
 
     /// Appends at most `max` bytes to `out` and moves on.

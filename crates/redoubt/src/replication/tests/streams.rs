@@ -1,4 +1,4 @@
-//! Replicas that hold another stream than their primary under the same name.
+//! The stream: replicas that hold another one under the same name, lack much of it, or get much at once.
 
 use super::*;
 
@@ -140,4 +140,77 @@ fn a_replica_that_was_away_for_long_continues_from_the_disk() {
     // Without the files it is as ever.
     primary.node.settings.repl_backlog_disk_size.set(0);
     until("the files are given up", || on_disk() == 0);
+}
+
+/// A primary with a backlog on disk, and a replica whose snapshot takes until
+/// `rdb-key-save-delay` is taken back. Both may keep 4 MB of the stream for it.
+fn in_a_long_full_sync(has_two_channels: bool) -> (Server, Server) {
+    let [primary, replica] = [1 << 30, 0].map(|disk_bytes| {
+        let with = settings();
+        let limit = ClassLimit { hard_bytes: 4 << 20, soft_bytes: 0, soft_seconds: 0 };
+        with.client_output_buffer_limit.set(Arc::new([limit; 3]));
+        with.dual_channel_replication_enabled.set(has_two_channels);
+        with.repl_backlog_disk_size.set(disk_bytes);
+        Server::start(with)
+    });
+    primary.client().check("MSET a 1 b 2 c 3", "+OK\r\n");
+    primary.node.settings.rdb_key_save_delay.set(100_000_000);
+    replica.follow(Some(primary.port));
+    until("the full sync has begun", || primary.node.keyspace.walks() == 1);
+    (primary, replica)
+}
+
+/// Writes a megabyte, and waits until the backlog on disk has moved.
+fn write_to_the_disk(primary: &Server, number: usize) {
+    let on_disk = || primary.node.replication.disk_backlog_bytes();
+    let before = on_disk();
+    primary.client().check(&format!("SET k{} {}", number % 7, "v".repeat(1_000_000)), "+OK\r\n");
+    until("the stream goes to the disk", || on_disk() >= before + 1_000_000);
+}
+
+#[test]
+fn what_is_written_during_a_long_full_sync_waits_on_disk() {
+    for has_two_channels in [false, true] {
+        let (primary, replica) = in_a_long_full_sync(has_two_channels);
+        (0..60).for_each(|number| write_to_the_disk(&primary, number));
+        until("memory holds little", || primary.node.log.memory() < 8 << 20);
+        assert!(!replica.is_linked());
+        primary.node.settings.rdb_key_save_delay.set(0);
+        under_load(&primary, 22, || until("the link is up", || replica.is_linked()));
+        check_equal(&primary, &replica);
+        let dropped = primary.node.stats.output_buffer_limit_disconnections.load(Ordering::Relaxed);
+        assert_eq!((primary.syncs().0, dropped), (1, 0), "two channels: {has_two_channels}");
+    }
+}
+
+#[test]
+fn a_full_sync_is_given_up_as_soon_as_the_disk_has_lost_its_stream() {
+    for has_two_channels in [false, true] {
+        let (primary, replica) = in_a_long_full_sync(has_two_channels);
+        (0..60).for_each(|number| write_to_the_disk(&primary, number));
+        let dropped = &primary.node.stats.output_buffer_limit_disconnections;
+        assert_eq!(dropped.load(Ordering::Relaxed), 0);
+        primary.node.settings.repl_backlog_disk_size.set(0);
+        until("the replica is dropped", || dropped.load(Ordering::Relaxed) == 1);
+        primary.node.settings.rdb_key_save_delay.set(0);
+        check_equal(&primary, &replica);
+    }
+}
+
+#[test]
+fn a_replica_counts_each_command_of_a_burst() {
+    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    replica.follow(Some(primary.port));
+    until("the link is up", || replica.is_linked());
+    // They gather in the socket meanwhile.
+    let alone = replica.node.keyspace.gate.exclusive();
+    let mut client = primary.client();
+    for number in 0..1000 {
+        client.run(if number % 100 < 93 { "SET k v" } else { "INCR n" });
+    }
+    drop(alone);
+    until("all are counted", || {
+        let stats = replica.client().run("INFO commandstats");
+        stats.contains("cmdstat_set:calls=930,") && stats.contains("cmdstat_incr:calls=70,")
+    });
 }

@@ -9,7 +9,6 @@ use oplog::{Batch, Framing};
 use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 use std::thread;
 
 fn lonely() -> Shared {
