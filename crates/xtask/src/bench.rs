@@ -14,6 +14,7 @@ mod generator;
 mod handshakes;
 mod idle;
 pub mod instructions;
+mod joining;
 mod latency;
 mod long_script;
 mod memory;
@@ -92,7 +93,7 @@ struct Measure {
 }
 
 /// All measurements; the first is made when none is asked for.
-const MEASURES: [Measure; 18] = [
+const MEASURES: [Measure; 19] = [
     Measure { name: "bench", keys: 1_000_000, run: contests::hot },
     Measure { name: "commands", keys: 1_000_000, run: contests::commands },
     Measure { name: "scripts", keys: 1_000_000, run: contests::scripts },
@@ -109,6 +110,7 @@ const MEASURES: [Measure; 18] = [
     Measure { name: "persistence", keys: 2_000_000, run: persistence::measure },
     Measure { name: "saving", keys: 2_000_000, run: saving::measure },
     Measure { name: "syncing", keys: 2_000_000, run: syncing::measure },
+    Measure { name: "joining", keys: 1_000_000, run: joining::measure },
     Measure { name: "failovers", keys: 0, run: failovers::measure },
     Measure { name: "moves", keys: 1_000_000, run: moves::measure },
 ];

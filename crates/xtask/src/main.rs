@@ -101,6 +101,7 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
     --persistence                how long SAVE and loading take
     --saving [--only NAME]       what a client and the memory feel of a background save
     --syncing                    how long a replica copies the data, and how far it is behind then
+    --joining                    a replica joins a primary that is offered 80 % of the writes it can take
     --failovers                  how long a shard of a cluster takes no writes when its primary dies
     --moves                      how long a million keys take to another node of a cluster
     --instructions [--write-reference]

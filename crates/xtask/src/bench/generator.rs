@@ -148,20 +148,33 @@ impl Generator {
     /// # Errors
     /// As [`Generator::run`].
     pub fn run_paced(&mut self, span_ms: u64, rate: u64, sleeps: bool) -> Outcome<u64> {
-        let start = clock::monotonic_us();
         let total = rate * span_ms / 1000;
+        self.run_paced_while(rate, sleeps, |sent| sent < total)
+    }
+
+    /// As [`Generator::run_paced`], for as long as `sends_more` says so of the number of batches sent.
+    ///
+    /// # Errors
+    /// As [`Generator::run`].
+    pub fn run_paced_while(
+        &mut self,
+        rate: u64,
+        sleeps: bool,
+        sends_more: impl Fn(u64) -> bool,
+    ) -> Outcome<u64> {
+        let start = clock::monotonic_us();
         let due = |number: u64| start + number * 1_000_000 / rate.max(1);
         let mut free: Vec<usize> = (0..self.connections.len()).collect();
         let (mut sent, mut answered) = (0, 0);
         let mut events: Vec<epoll::Event> = Vec::with_capacity(EVENTS);
-        while answered < total {
-            while sent < total && due(sent) <= clock::monotonic_us() {
+        while answered < sent || sends_more(sent) {
+            while sends_more(sent) && due(sent) <= clock::monotonic_us() {
                 let Some(at) = free.pop() else { break };
                 self.send(at, due(sent))?;
                 sent += 1;
             }
             events.clear();
-            let next_us = if sent < total && !free.is_empty() { due(sent) } else { u64::MAX };
+            let next_us = if sends_more(sent) && !free.is_empty() { due(sent) } else { u64::MAX };
             let rest_us = next_us.saturating_sub(clock::monotonic_us()).min(SLEEP_MAX_US);
             let rest_ns = if sleeps { i64::try_from(rest_us * 1000)? } else { 0 };
             let rest = Timespec { tv_sec: 0, tv_nsec: rest_ns };
