@@ -157,6 +157,7 @@ impl Links {
     /// Sends what the sockets take; adds the links that are over to `ended`.
     fn send(&mut self, node: &Node, now: Millis, ended: &mut Vec<(u64, bool)>) {
         let (hard, limits) = limits(node);
+        let throttles = node.settings.repl_throttle_writes.get();
         let mut sent_bytes = 0;
         for (&client, link) in &mut self.by_client {
             let Ok(sent) = link.write() else {
@@ -164,10 +165,11 @@ impl Links {
                 continue;
             };
             sent_bytes += sent;
+            let is_waited_for = throttles && link.goes_on(now);
+            let takes_too_much = link.exceeds(now, hard, &limits) && !is_waited_for;
             if link.closing && link.lent.is_none() && link.unsent() == 0 {
                 ended.push((client, false));
-            } else if link.is_lost()
-                || link.exceeds(now, hard, &limits) && !link.leave_memory(&node.log, &self.disk)
+            } else if link.is_lost() || takes_too_much && !link.leave_memory(&node.log, &self.disk)
             {
                 ended.push((client, true));
             }

@@ -1,20 +1,26 @@
 //! Writes wait for a replica that reads, but not as fast as is written, before it exceeds its output limit and has to begin
 //! anew (`repl-throttle-writes`).
 //!
-//! They go on as soon as it lacks less, so that they run at its pace. One that takes nothing holds up nobody.
+//! They go on as soon as it lacks less, so that they run at its pace. One that takes nothing holds up nobody. One that
+//! goes on is dropped for no limit: writes may pass the hard one before they are told to wait, and stay above the soft one.
 
 use super::pace::TOLD_PERIOD;
 use super::source::Source;
 use super::{Outbound, ReplicaLink, limits};
 use base::Millis;
+use conf::ClassLimit;
 
 impl ReplicaLink {
+    /// Whether it has taken some of its stream lately.
+    pub(super) fn goes_on(&mut self, now: Millis) -> bool {
+        self.stream.as_ref().map(Source::position).is_some_and(|at| self.pace.goes_on(now, at))
+    }
+
     /// Whether it goes on, and lacks most of what it may.
-    fn is_pressed(&mut self, now: Millis, hard: u64) -> bool {
-        let Some(at) = self.stream.as_ref().map(Source::position) else {
-            return false;
-        };
-        self.pace.goes_on(now, at) && self.behind() > hard / 4 * 3
+    pub(super) fn is_pressed(&mut self, now: Millis, hard: u64, limits: &ClassLimit) -> bool {
+        let is_soft_alone = limits.hard_bytes == 0 && limits.soft_bytes > 0;
+        let limit = if is_soft_alone { limits.soft_bytes } else { hard };
+        self.goes_on(now) && self.behind() > limit / 4 * 3
     }
 }
 
@@ -25,10 +31,10 @@ impl Outbound<'_> {
         if !is_on && !self.throttle.holds {
             return;
         }
-        let (hard, _) = limits(self.node);
+        let (hard, limits) = limits(self.node);
         let mut links = self.links();
         let pressed = links.by_client.values_mut().find_map(|link| {
-            (is_on && link.is_pressed(now, hard)).then(|| link.info.address.clone())
+            (is_on && link.is_pressed(now, hard, &limits)).then(|| link.info.address.clone())
         });
         drop(links);
         if pressed.is_some() == self.throttle.holds {

@@ -181,3 +181,33 @@ fn the_end_lets_replies_go() {
     shared.write(b"2");
     assert!(!shared.holds_replies());
 }
+
+#[test]
+fn whom_writes_wait_for_is_dropped_for_no_limit_while_it_reads() {
+    let hard = ClassLimit { hard_bytes: 2 << 20, soft_bytes: 0, soft_seconds: 0 };
+    let soft = ClassLimit { hard_bytes: 0, soft_bytes: 2 << 20, soft_seconds: 1 };
+    for limit in [hard, soft] {
+        let shared = lonely();
+        shared.node.settings.client_output_buffer_limit.set(Arc::new([limit; 3]));
+        shared.node.settings.repl_throttle_writes.set(true);
+        let mut theirs = shared.with_replica();
+        // More at once than the throttle leaves room for.
+        shared.write(&vec![b'v'; 20 << 20]);
+        let is_dropped = |now| {
+            let pumped = shared.replicas.pump(&mut shared.replicas.links(), &shared.node, now);
+            matches!(pumped, Pumped::Sent(ended) if !ended.is_empty())
+        };
+        let holds_writes = |now| {
+            let (hard, limits) = limits(&shared.node);
+            let mut links = shared.replicas.links();
+            links.by_client.values_mut().any(|link| link.is_pressed(now, hard, &limits))
+        };
+        for now in (0..5000).step_by(200) {
+            assert!(!is_dropped(Millis(now)), "{limit:?} at {now}");
+            assert!(holds_writes(Millis(now)), "{limit:?} at {now}");
+            // Until there is no more for now.
+            theirs.read_to_end(&mut Vec::new()).unwrap_err();
+        }
+        assert!((5000..9000).step_by(200).any(|now| is_dropped(Millis(now))), "it reads no more");
+    }
+}
