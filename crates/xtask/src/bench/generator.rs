@@ -13,6 +13,8 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::{ioctl_fionbio, retry_on_intr};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use transport::tls::Connector;
 use transport::{Address, Read, Socket};
 
@@ -152,11 +154,28 @@ impl Generator {
         self.run_paced_while(rate, sleeps, |sent| sent < total)
     }
 
-    /// As [`Generator::run_paced`], for as long as `sends_more` says so of the number of batches sent.
+    /// As [`Generator::run_paced`], on a thread of its own, for as long as `work` lasts.
     ///
     /// # Errors
-    /// As [`Generator::run`].
-    pub fn run_paced_while(
+    /// As [`Generator::run`], and those of `work`.
+    pub fn run_beside<T>(
+        &mut self,
+        rate: u64,
+        sleeps: bool,
+        work: impl FnOnce() -> Outcome<T>,
+    ) -> Outcome<T> {
+        let over = AtomicBool::new(false);
+        thread::scope(|scope| {
+            let goes_on = |_| !over.load(Ordering::Acquire);
+            let loading = scope.spawn(move || self.run_paced_while(rate, sleeps, goes_on));
+            let worked = work();
+            over.store(true, Ordering::Release);
+            loading.join().map_err(|_| Failure::new("a thread has panicked"))?.and(worked)
+        })
+    }
+
+    /// Keeps to one schedule for as long as `sends_more` says so of the number of batches sent.
+    fn run_paced_while(
         &mut self,
         rate: u64,
         sleeps: bool,

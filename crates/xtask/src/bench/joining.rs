@@ -10,7 +10,7 @@ use super::report::{float, judge, machine, median};
 use super::server::{Server, Start, pin};
 use super::workload::SET;
 use super::{CONNECTIONS, GENERATOR_CPU, Measuring, Plan, REDOUBT, SERVER_CPU, STOCK};
-use crate::failure::{During, Failure, Outcome, ensure};
+use crate::failure::{During, Outcome, ensure};
 use crate::node::Node;
 use crate::verdicts::Verdicts;
 use crate::wire::Wire;
@@ -18,8 +18,6 @@ use crate::{ports, wait};
 use base::clock;
 use std::fmt::Write;
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
 /// Runs a replica in what the generator leaves of their cpu: else it would be the generator that falls short.
 const LAST_IN_LINE: [&str; 3] = ["chrt", "--idle", "0"];
@@ -168,7 +166,7 @@ fn round(with: &Measuring<'_>, case: &Case) -> Outcome<Round> {
         Offer::Pace(pace) => pace,
     };
     let batches = offered / pipeline as u64;
-    let join = beside(&mut generator, batches, || join(primary.node(), &replica))?;
+    let join = generator.run_beside(batches, true, || join(primary.node(), &replica))?;
     drop((primary, replica));
     fs::remove_dir_all(folder)?;
     Ok(Round { maximum: float(maximum), offered: float(offered), join })
@@ -184,22 +182,6 @@ fn maximum(generator: &mut Generator, plan: Plan) -> Outcome<u64> {
     }
     rates.sort_unstable();
     Ok(rates[WINDOWS / 2])
-}
-
-/// Sends so many batches a second while `work` lasts.
-fn beside<T>(
-    generator: &mut Generator,
-    batches: u64,
-    work: impl FnOnce() -> Outcome<T>,
-) -> Outcome<T> {
-    let over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let goes_on = |_| !over.load(Ordering::Acquire);
-        let loading = scope.spawn(move || generator.run_paced_while(batches, true, goes_on));
-        let worked = work();
-        over.store(true, Ordering::Release);
-        loading.join().map_err(|_| Failure::new("a thread has panicked"))?.and(worked)
-    })
 }
 
 /// Has `replica` follow, and watches both until it has joined.

@@ -9,7 +9,7 @@ use super::persistence::wire;
 use super::report::{float, judge, machine, median};
 use super::workload::SET;
 use super::{Measuring, Plan, REDOUBT, STOCK};
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::node::Node;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
@@ -19,8 +19,6 @@ use rustix::process::Signal;
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 /// Writes a second beside the probe.
@@ -128,21 +126,11 @@ fn one(
         (replica.info("replication", "master_link_status") == "up").then_some(())
     })?;
     figures.sync_s.push(float(clock::monotonic_us() - begun) / 1e6);
-    let over = AtomicBool::new(false);
     let load =
         Load { workload: SET, connections: 50, pipeline: BATCH, keys: plan.keys, seed: plan.seed };
-    thread::scope(|scope| {
-        let loading = scope.spawn(|| {
-            let mut generator = Generator::connect(primary.port, None, &load)?;
-            while !over.load(Ordering::Acquire) {
-                generator.run_paced(100, PACE / BATCH as u64, false)?;
-            }
-            Ok(())
-        });
-        let probed = probe(primary, &replica, plan, figures);
-        over.store(true, Ordering::Release);
-        probed.and(loading.join().map_err(|_| Failure::new("a thread has panicked"))?)
-    })?;
+    let mut generator = Generator::connect(primary.port, None, &load)?;
+    generator.run_beside(PACE / BATCH as u64, false, || probe(primary, &replica, plan, figures))?;
+    drop(generator);
     figures.caught_up.push(catch_up(primary, &mut replica, &load, plan)?);
     replica.kill();
     Ok(fs::remove_dir_all(folder)?)
