@@ -7,6 +7,7 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::process::{Child, Command};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -82,7 +83,7 @@ impl Server {
         // Without its password a server does not say that it loads.
         let auth = option("--requirepass").map_or(String::new(), |word| format!("AUTH {word}\r\n"));
         for _ in 0..STARTS_MAX {
-            let free = || TcpListener::bind((host, 0)).unwrap().local_addr().unwrap().port();
+            let free = || fresh_port(host);
             let port = option("--port").map_or_else(free, |port| port.parse().unwrap());
             let output = Output(tempfile::tempfile().unwrap());
             let child = Command::new(env!("CARGO_BIN_EXE_redoubt"))
@@ -225,6 +226,18 @@ pub fn wait_until(mut holds: impl FnMut() -> bool, otherwise: impl Fn() -> Strin
         let waited = base::clock::monotonic().since(began).0;
         assert!(u128::from(waited) < PATIENCE.as_millis(), "{}", otherwise());
         thread::yield_now();
+    }
+}
+
+/// A free port that no other server of this run was given: that one would answer in the place of ours, which could not
+/// listen.
+fn fresh_port(host: &str) -> u16 {
+    static GIVEN: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
+    loop {
+        let port = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap().port();
+        if !GIVEN[usize::from(port)].swap(true, Ordering::Relaxed) {
+            return port;
+        }
     }
 }
 
