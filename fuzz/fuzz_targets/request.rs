@@ -1,5 +1,5 @@
 //! The request parser: no bytes make it panic, what it finds does not depend on how the bytes were cut,
-//! and every range it gives lies inside the buffer.
+//! every range it gives lies inside the buffer, and it calls canonical what the encoder writes.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -24,7 +24,10 @@ fn run(input: &[u8], step: usize, limits: Limits) -> Found {
                 Ok(Progress::Complete { consumed }) => {
                     let bytes = arguments.bytes(&buffer);
                     assert!(arguments.ranges().iter().all(|&(_, end)| end as usize <= bytes.len()));
-                    requests.push(arguments.iter(&buffer).map(<[u8]>::to_vec).collect());
+                    let request: Vec<_> = arguments.iter(&buffer).map(<[u8]>::to_vec).collect();
+                    let is_canonical = buffer[..consumed] == resp::command(&request);
+                    assert_eq!(arguments.is_canonical(), is_canonical);
+                    requests.push(request);
                     buffer.drain(..consumed);
                 }
             }

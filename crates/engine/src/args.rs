@@ -11,9 +11,24 @@ pub struct Request<'a> {
     pub bytes: &'a [u8],
     /// Start and end of each word; the command's name is the first.
     pub ranges: &'a [(u32, u32)],
+    /// `bytes` begin with these words as [`resp::command_into`] writes them.
+    pub(crate) is_canonical: bool,
 }
 
 impl<'a> Request<'a> {
+    /// The words at `ranges` of `bytes`.
+    #[inline]
+    pub fn new(bytes: &'a [u8], ranges: &'a [(u32, u32)]) -> Request<'a> {
+        Request { bytes, ranges, is_canonical: false }
+    }
+
+    /// The request as the log has it, if that is how it came.
+    #[inline]
+    pub(crate) fn canonical(self) -> Option<&'a [u8]> {
+        let &(_, end) = self.ranges.last().filter(|_| self.is_canonical)?;
+        self.bytes.get(..end as usize + b"\r\n".len())
+    }
+
     /// How many words there are.
     #[inline]
     pub fn len(&self) -> usize {
@@ -94,7 +109,7 @@ impl OwnedRequest {
 
     /// The words.
     pub fn request(&self) -> Request<'_> {
-        Request { bytes: &self.bytes, ranges: &self.ranges }
+        Request::new(&self.bytes, &self.ranges)
     }
 
     /// Bytes held, those of bookkeeping included.

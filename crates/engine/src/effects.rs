@@ -62,10 +62,10 @@ impl Replaced {
         }
     }
 
-    /// Moves the log's end as far as they would, if they are one and nobody wants its bytes.
-    fn count(&self, node: &Node) -> Option<Offset> {
-        let [(db, end)] = self.commands[..] else { return None };
-        node.log.count(db, end as u64)
+    /// The database and the bytes of the command, if there is just one.
+    fn single(&self) -> Option<(u32, &[u8])> {
+        let [(db, _)] = self.commands[..] else { return None };
+        Some((db, &self.bytes))
     }
 
     fn join(&self, batch: &mut Batch) {
@@ -83,8 +83,8 @@ impl Replaced {
 pub struct Effects {
     batch: Batch,
     batched: usize,
-    /// The log's end behind the command that runs, if nobody wants its bytes.
-    counted: Option<Offset>,
+    /// The log's end behind the command that runs, if that has needed no batch.
+    appended: Option<Offset>,
     dirty: u64,
     logging: Logging,
     replaced: Replaced,
@@ -364,7 +364,8 @@ impl Effects {
         }
     }
 
-    /// Ends a command that has run: its own change joins the batch.
+    /// Ends a command that has run: its own change joins the batch. Most are all that there is to log, and encoded
+    /// already: they go straight to the log.
     #[inline]
     pub(crate) fn end(&mut self, node: &Node, db: u32, request: Request<'_>) {
         if self.dirty > 0 {
@@ -374,33 +375,24 @@ impl Effects {
             }
         }
         if self.in_transaction {
-            return self.join(node, db, request);
+            return self.join_transaction(node, db, request);
         }
         if !node.originates() {
             return;
         }
-        let alone = self.batched == 0;
-        match self.logging {
-            Logging::AsItCame if self.dirty > 0 => {
-                self.counted = if alone { count(node, db, request) } else { None };
-                if self.counted.is_none() {
-                    self.push(db, &request.words());
-                }
-            }
-            Logging::Replaced => {
-                self.counted = if alone { self.replaced.count(node) } else { None };
-                if self.counted.is_none() {
-                    self.batched += self.replaced.commands.len();
-                    self.replaced.join(&mut self.batch);
-                }
-            }
-            _ => {}
+        let encoded = match self.logging {
+            Logging::AsItCame if self.dirty > 0 => request.canonical().map(|bytes| (db, bytes)),
+            Logging::Replaced => self.replaced.single(),
+            _ => return,
+        };
+        match encoded.filter(|_| self.batched == 0) {
+            Some((db, bytes)) => self.appended = Some(node.log.append_command(db, bytes)),
+            None => self.join(db, request),
         }
     }
 
-    /// Ends a command of a transaction or program: its change joins the others.
-    fn join(&mut self, node: &Node, db: u32, request: Request<'_>) {
-        let mark = if node.originates() { self.audience.mark(&mut self.batch, db) } else { None };
+    /// Adds the change of the command that has run to the batch.
+    fn join(&mut self, db: u32, request: Request<'_>) {
         match self.logging {
             Logging::AsItCame if self.dirty > 0 => self.push(db, &request.words()),
             Logging::Replaced => {
@@ -409,6 +401,12 @@ impl Effects {
             }
             _ => {}
         }
+    }
+
+    /// Ends a command of a transaction or program, of which not everybody may learn.
+    fn join_transaction(&mut self, node: &Node, db: u32, request: Request<'_>) {
+        let mark = if node.originates() { self.audience.mark(&mut self.batch, db) } else { None };
+        self.join(db, request);
         if let Some(mark) = mark {
             self.audience.part(&mut self.batch, mark);
             self.batched = self.batch.commands();
@@ -454,7 +452,7 @@ impl Effects {
     /// Carries out all but what concerns clients that cache keys; what is logged is `one` whole.
     #[inline]
     pub(crate) fn log_and_publish(&mut self, node: &Node, one: bool) -> Option<Offset> {
-        let mut end = self.counted.take();
+        let mut end = self.appended.take();
         if self.batched > 0 {
             let _whole = Whole::new(node, "the log of changes", true);
             let framed = one && self.batched > 1;
@@ -481,10 +479,4 @@ impl Effects {
         }
         self.events.shrink_to(EVENTS_KEPT);
     }
-}
-
-/// Moves the log's end as far as `request` would, if nobody wants its bytes.
-#[inline]
-fn count(node: &Node, db: u32, request: Request<'_>) -> Option<Offset> {
-    node.log.count(db, request.encoded_bytes())
 }

@@ -232,12 +232,6 @@ pub fn encoded_bytes(args: impl ExactSizeIterator<Item = usize>) -> u64 {
     args.fold(count, |sum, len| sum + header(len) + len as u64 + 2)
 }
 
-/// The bytes of `SELECT db`.
-pub(crate) fn select_bytes(db: u32) -> u64 {
-    let digits = 1 + db.checked_ilog10().unwrap_or(0) as usize;
-    encoded_bytes([6, digits].into_iter())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -293,11 +287,6 @@ mod tests {
             let words: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
             let encoded = built(&[(Some(0), &words)], Framing::Plain);
             assert_eq!(encoded_bytes(words.iter().map(|word| word.len())), encoded.len() as u64);
-        }
-        for db in [0, 9, 10, 16_383, u32::MAX] {
-            let mut select = Vec::new();
-            encode_select(db, &mut select);
-            assert_eq!(select_bytes(db), select.len() as u64);
         }
     }
 

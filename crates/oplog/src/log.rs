@@ -12,7 +12,7 @@
 //! end`; a position is readable exactly if it is in `segments.start()..=end`.
 
 use crate::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::batch::{Batch, encode_select, select_bytes};
+use crate::batch::{Batch, encode_select};
 use crate::detours::Detours;
 use crate::reader::{OutOfBacklog, Reader};
 use crate::segments::Segments;
@@ -154,39 +154,40 @@ impl Log {
         if batch.is_empty() {
             return self.end();
         }
+        self.append_bytes(batch.bytes(), (batch.first_db(), batch.last_db()), note)
+    }
+
+    /// As [`Log::append`], for a single command that acts on database `db`, as [`resp::command_into`] writes it.
+    pub fn append_command(&self, db: u32, command: &[u8]) -> Offset {
+        self.append_bytes(command, (Some(db), Some(db)), |_, _| {})
+    }
+
+    /// Appends commands, of which the first that names a database acts on `first_db` and the last on `last_db`.
+    #[inline]
+    fn append_bytes(
+        &self,
+        bytes: &[u8],
+        (first_db, last_db): (Option<u32>, Option<u32>),
+        note: impl FnOnce(&mut State, u64),
+    ) -> Offset {
         let mut state = self.state.lock();
         if self.mode() == Mode::Proxy {
-            debug_assert!(false, "a batch was appended while the log passes a primary's bytes on");
+            debug_assert!(
+                false,
+                "a command was appended while the log passes a primary's bytes on"
+            );
             return self.end();
         }
         let mut end = self.watermark.end();
-        if let Some(db) = batch.first_db().filter(|&db| state.db != Some(db)) {
-            let mut select = std::mem::take(&mut state.select);
-            select.clear();
-            encode_select(db, &mut select);
-            end = state.push(end, &select);
-            state.select = select;
+        if let Some(db) = first_db.filter(|&db| state.db != Some(db)) {
+            end = state.push_select(end, db);
         }
         note(&mut state, end);
-        end = state.push(end, batch.bytes());
-        state.db = batch.last_db().or(state.db);
+        end = state.push(end, bytes);
+        state.db = last_db.or(state.db);
         self.watermark.publish(end);
         self.publish_fullness(&state);
         Offset(end)
-    }
-
-    /// Moves the end as far as a command for database `db` of `bytes` bytes would, if nobody wants the
-    /// bytes; `None`, and nothing is changed, if somebody does.
-    pub fn count(&self, db: u32, bytes: u64) -> Option<Offset> {
-        let mut state = self.state.lock();
-        if state.keeps() || self.mode() == Mode::Proxy {
-            return None;
-        }
-        let select = if state.db == Some(db) { 0 } else { select_bytes(db) };
-        let end = self.watermark.end() + select + bytes;
-        state.db = Some(db);
-        self.watermark.publish(end);
-        Some(Offset(end))
     }
 
     /// Appends a primary's bytes as they are ([`Mode::Proxy`]) and returns the new end.
@@ -434,6 +435,7 @@ impl State {
     }
 
     /// Adds bytes at `end` and returns the end behind them.
+    #[inline]
     fn push(&mut self, end: u64, bytes: &[u8]) -> u64 {
         let new_end = end + bytes.len() as u64;
         if self.keeps() {
@@ -444,6 +446,16 @@ impl State {
             }
         }
         new_end
+    }
+
+    /// As [`State::push`], for `SELECT db`.
+    fn push_select(&mut self, end: u64, db: u32) -> u64 {
+        let mut select = std::mem::take(&mut self.select);
+        select.clear();
+        encode_select(db, &mut select);
+        let end = self.push(end, &select);
+        self.select = select;
+        end
     }
 
     /// As [`State::trim`], after something that wanted more: what is free is given back.

@@ -17,7 +17,8 @@
 //! Invariants: `Arguments` holds only ranges that lie inside the buffer given to the same call (or
 //! inside its own bytes, for inline requests). Memory used grows with the bytes that arrived, never
 //! with a count that was announced. As in stock, what stands between `\r` and the next header is
-//! skipped unseen: two bytes end a header or a bulk, whatever the second is.
+//! skipped: two bytes end a header or a bulk, whatever the second is. A request in which they are CR LF throughout is
+//! *canonical*: its bytes are those that [`crate::command_into`] writes of its arguments, and may be passed on as they are.
 //!
 //! Source: the Redis protocol specification; limits, order of checks and texts as observed with Redis
 //! 7.0.15.
@@ -140,6 +141,7 @@ pub struct Arguments {
     ranges: Vec<Span>,
     inline_bytes: Vec<u8>,
     is_inline: bool,
+    is_canonical: bool,
 }
 
 impl Arguments {
@@ -161,6 +163,11 @@ impl Arguments {
     /// Whether they came as a typed line.
     pub fn is_inline(&self) -> bool {
         self.is_inline
+    }
+
+    /// Whether the request is canonical. See the head of this file.
+    pub fn is_canonical(&self) -> bool {
+        self.is_canonical
     }
 
     /// The argument at `index`. `buffer` is the slice the request was found in, at its front.
@@ -191,6 +198,7 @@ impl Arguments {
     /// Forgets the arguments, keeping a bounded amount of memory for the next.
     pub fn clear(&mut self) {
         self.ranges.clear();
+        self.is_canonical = false;
         if self.ranges.capacity() > KEPT_RANGES_MAX {
             self.ranges = Vec::new();
         }
@@ -219,6 +227,8 @@ pub struct Parser {
     scanned: usize,
     /// The arguments found so far of an incomplete request.
     partial: Vec<Span>,
+    /// Something else than CR LF has ended a header or a bulk of this request.
+    has_odd_end: bool,
 }
 
 /// The line of a count or a length.
@@ -232,8 +242,14 @@ fn span(begin: usize, end: usize) -> Option<Span> {
     Some((u32::try_from(begin).ok()?, u32::try_from(end).ok()?))
 }
 
-/// Reads arguments from `at` on while they are whole and their lengths have one digit or two, as nearly all have. Where
-/// the next one begins, and how many of `remaining` are left.
+/// Whether CR LF stands at `at`.
+#[inline]
+fn is_line_end(buffer: &[u8], at: usize) -> bool {
+    matches!(buffer.get(at..), Some([b'\r', b'\n', ..]))
+}
+
+/// Reads arguments from `at` on while they are whole and canonical and their lengths have one digit or two, as nearly all
+/// have. Where the next one begins, and how many of `remaining` are left.
 #[inline]
 fn short_arguments(
     buffer: &[u8],
@@ -243,14 +259,14 @@ fn short_arguments(
 ) -> (usize, u32) {
     while remaining > 0 {
         let (length, begin) = match buffer.get(at..) {
-            Some(&[b'$', one @ b'0'..=b'9', b'\r', _, ..]) => (one - b'0', at + 4),
-            Some(&[b'$', ten @ b'1'..=b'9', one @ b'0'..=b'9', b'\r', _, ..]) => {
+            Some(&[b'$', one @ b'0'..=b'9', b'\r', b'\n', ..]) => (one - b'0', at + 4),
+            Some(&[b'$', ten @ b'1'..=b'9', one @ b'0'..=b'9', b'\r', b'\n', ..]) => {
                 ((ten - b'0') * 10 + (one - b'0'), at + 5)
             }
             _ => break,
         };
         let end = begin + usize::from(length);
-        let Some(span) = span(begin, end).filter(|_| end + 2 <= buffer.len()) else { break };
+        let Some(span) = span(begin, end).filter(|_| is_line_end(buffer, end)) else { break };
         ranges.push(span);
         at = end + 2;
         remaining -= 1;
@@ -298,9 +314,9 @@ impl Parser {
             return self.resume(buffer, limits, out);
         }
         match *buffer {
-            [b'*', count @ b'1'..=b'9', b'\r', _, ..] => {
+            [b'*', count @ b'1'..=b'9', b'\r', b'\n', ..] => {
                 let count = u32::from(count - b'0');
-                self.arguments(buffer, 4, count, limits, &mut out.ranges)
+                self.arguments(buffer, 4, count, limits, out)
             }
             [b'*', ..] => self.unusual_count(buffer, limits, out),
             [_, ..] => self.inline(buffer, out),
@@ -308,7 +324,7 @@ impl Parser {
         }
     }
 
-    /// Reads a multibulk request whose count has not just one digit.
+    /// Reads a multibulk request whose count is not just one digit and CR LF.
     fn unusual_count(
         &mut self,
         buffer: &[u8],
@@ -324,11 +340,9 @@ impl Parser {
                     return Err(ProtocolError::UnauthenticatedMultibulk);
                 }
                 match u32::try_from(number) {
-                    Ok(count) if count > 0 => {
-                        self.arguments(buffer, next, count, limits, &mut out.ranges)
-                    }
+                    Ok(count) if count > 0 => self.arguments(buffer, next, count, limits, out),
                     _ => {
-                        self.scanned = 0;
+                        self.reset();
                         Ok(Progress::Empty { consumed: next })
                     }
                 }
@@ -350,7 +364,7 @@ impl Parser {
         out: &mut Arguments,
     ) -> Result<Progress, ProtocolError> {
         mem::swap(&mut out.ranges, &mut self.partial);
-        let progress = self.arguments(buffer, self.at, self.remaining, limits, &mut out.ranges);
+        let progress = self.arguments(buffer, self.at, self.remaining, limits, out);
         if let Ok(Progress::Complete { .. }) = progress {
             self.partial = Vec::new();
         } else {
@@ -360,7 +374,7 @@ impl Parser {
         progress
     }
 
-    /// Reads `remaining` arguments from `at`, adding them to `ranges`.
+    /// Reads `remaining` arguments from `at`, adding them to `out`.
     #[inline]
     fn arguments(
         &mut self,
@@ -368,8 +382,9 @@ impl Parser {
         mut at: usize,
         mut remaining: u32,
         limits: &Limits,
-        ranges: &mut Vec<Span>,
+        out: &mut Arguments,
     ) -> Result<Progress, ProtocolError> {
+        let ranges = &mut out.ranges;
         while remaining > 0 {
             if self.bulk.is_none() {
                 (at, remaining) = short_arguments(buffer, at, remaining, ranges);
@@ -395,9 +410,11 @@ impl Parser {
                 return Ok(Progress::Incomplete { needed_hint: next.saturating_sub(buffer.len()) });
             }
             ranges.push(span);
+            self.has_odd_end |= !is_line_end(buffer, end);
             at = next;
             remaining -= 1;
         }
+        out.is_canonical = !mem::take(&mut self.has_odd_end);
         self.remaining = 0;
         self.at = 0;
         self.scanned = 0;
@@ -452,7 +469,7 @@ impl Parser {
         for (digits, byte) in line.iter().take(FAST_DIGITS_MAX).enumerate() {
             let digit = byte.wrapping_sub(b'0');
             if digit > 9 {
-                if *byte == b'\r' && digits > 0 && line.len() > digits + 1 {
+                if digits > 0 && is_line_end(line, digits) {
                     return Header::Number { number, next: at + digits + 3 };
                 }
                 break;
@@ -465,7 +482,7 @@ impl Parser {
         self.unusual_header(buffer, at)
     }
 
-    /// As `header`, for lines that are incomplete, negative, long or wrong.
+    /// As `header`, for lines that are incomplete, negative, long, oddly ended or wrong.
     #[cold]
     fn unusual_header(&mut self, buffer: &[u8], at: usize) -> Header {
         let from = self.scanned.max(at);
@@ -478,6 +495,7 @@ impl Parser {
         if end + 2 > buffer.len() {
             return Header::Missing;
         }
+        self.has_odd_end |= !is_line_end(buffer, end);
         match buffer.get(at + 1..end).and_then(parse_i64) {
             Some(number) => Header::Number { number, next: end + 2 },
             None => Header::NotANumber,
@@ -508,7 +526,7 @@ impl Parser {
         let line = buffer.get(..end).unwrap_or_default();
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let consumed = end + 1;
-        let Arguments { ranges, inline_bytes, is_inline } = out;
+        let Arguments { ranges, inline_bytes, is_inline, .. } = out;
         *is_inline = true;
         let mut begin = 0;
         let split = inline::split_into(line, inline_bytes, &mut |bytes| {

@@ -206,7 +206,7 @@ impl Caller<'_, '_> {
 
 impl Host for Caller<'_, '_> {
     fn call(&mut self, words: Words<'_>, reply: &mut Writer<'_>) -> bool {
-        let request = Request { bytes: words.bytes, ranges: words.ranges };
+        let request = Request::new(words.bytes, words.ranges);
         let place = |key: &[u8]| match self.first {
             Some((same, place)) if same == key => place,
             _ => Place::of(key),
@@ -254,7 +254,7 @@ impl Host for Caller<'_, '_> {
     }
 
     fn may_call(&mut self, words: Words<'_>) -> Option<bool> {
-        let request = Request { bytes: words.bytes, ranges: words.ranges };
+        let request = Request::new(words.bytes, words.ranges);
         let command = self.call.worker.node.table.resolve(request)?;
         let session = &self.call.session;
         Some(session.ask_user(|user| user.check(command.wanted(request))).is_ok())

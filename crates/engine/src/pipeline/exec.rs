@@ -30,7 +30,7 @@ impl Worker<'_> {
     ) -> Outcome {
         let Some(queue) = &session.queue else { return Outcome::Done };
         if queue.broken {
-            self.account(session, command, Request { bytes: &[], ranges: &[] }, (true, 0));
+            self.account(session, command, Request::new(&[], &[]), (true, 0));
             return self.answer_refusal(session, Some(command), &CommandError::ExecAbort, out);
         }
         if let Some(error) = self.exec_refusal(session) {
@@ -103,7 +103,7 @@ impl Worker<'_> {
 
 impl Call<'_, '_> {
     pub(super) fn exec(&mut self, command: &'static Registered) -> Outcome {
-        let nothing = Request { bytes: &[], ranges: &[] };
+        let nothing = Request::new(&[], &[]);
         let (start, began_us) = (self.reply.len(), self.worker.clock_us);
         if let Err(error) = self.meet_open_slots(command, nothing) {
             // Whoever ends the watch of a key locks it.

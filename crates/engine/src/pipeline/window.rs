@@ -27,6 +27,7 @@ pub struct Pending {
     base: usize,
     /// The bytes are the window's (a typed line).
     is_inline: bool,
+    is_canonical: bool,
     /// Where the next request begins in the connection's input.
     pub end: usize,
     /// What it names.
@@ -116,7 +117,7 @@ impl Window {
     ) {
         let first = self.ranges.len();
         self.ranges.extend_from_slice(arguments.ranges());
-        let is_inline = arguments.is_inline();
+        let (is_inline, is_canonical) = (arguments.is_inline(), arguments.is_canonical());
         let base = if is_inline {
             let base = self.inline_bytes.len();
             self.inline_bytes.extend_from_slice(arguments.bytes(&[]));
@@ -125,14 +126,24 @@ impl Window {
             start
         };
         let bytes = if is_inline { &self.inline_bytes[base..] } else { &input[start..] };
-        let prepared = prepare(table, Request { bytes, ranges: &self.ranges[first..] });
+        let prepared = prepare(table, Request::new(bytes, &self.ranges[first..]));
         if let Some(last) = self.pending.last_mut() {
             last.prepared.note_next(&prepared);
         }
         let ranges = (first, self.ranges.len());
         let has_key = prepared.key_word > 0;
         let fetched = Cell::new(if has_key { Fetched::Nothing } else { Fetched::All });
-        self.pending.push(Pending { slot, ranges, base, is_inline, end, prepared, db, fetched });
+        self.pending.push(Pending {
+            slot,
+            ranges,
+            base,
+            is_inline,
+            is_canonical,
+            end,
+            prepared,
+            db,
+            fetched,
+        });
     }
 
     /// Takes in what is whole of `input` from `at` on, which moves behind that: for one connection alone, which is in
@@ -219,6 +230,7 @@ impl Window {
         Request {
             bytes: bytes.get(pending.base..).unwrap_or_default(),
             ranges: &self.ranges[pending.ranges.0..pending.ranges.1],
+            is_canonical: pending.is_canonical,
         }
     }
 }

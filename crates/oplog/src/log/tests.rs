@@ -1,7 +1,7 @@
 //! The log against a plain vector: readers see exactly the appended bytes, windows are right.
 
 use super::*;
-use crate::batch::{Framing, encoded_bytes};
+use crate::batch::Framing;
 use crate::reader::{OutOfBacklog, ReadError};
 use crate::segments::SEGMENT_BYTES;
 use proptest::prelude::*;
@@ -199,19 +199,16 @@ fn what_is_kept_for_many_slow_readers_is_one_copy_for_all_and_for_who_comes_back
 }
 
 #[test]
-fn what_nobody_wants_is_counted_as_if_it_were_appended() {
-    let (counting, appending) = (Log::new(Offset(7)), Log::new(Offset(7)));
+fn a_single_command_is_appended_as_its_batch_is_whether_or_not_it_is_kept() {
+    let [batched, kept, unread] = [(); 3].map(|()| Log::new(Offset(7)));
+    let mut readers = [&batched, &kept].map(|log| log.reader(Offset(7)).unwrap());
     for (db, value) in [(0, &b"v"[..]), (0, b"0123456789"), (12, b""), (12, b"v"), (0, b"v")] {
-        let bytes = encoded_bytes([3, 1, value.len()].into_iter());
-        assert_eq!(counting.count(db, bytes), Some(set(&appending, db, value)));
+        let command = resp::command(&[b"SET", &b"k"[..], value]);
+        let ends = [&kept, &unread].map(|log| log.append_command(db, &command));
+        assert_eq!(ends, [set(&batched, db, value); 2]);
     }
-    // What is wanted must be appended.
-    counting.retain(MIB);
-    assert_eq!(counting.count(0, 10), None);
-    assert_eq!(counting.end(), appending.end());
-    counting.release();
-    counting.set_mode(Mode::Proxy);
-    assert_eq!(counting.count(0, 10), None);
+    assert_eq!(read_all(&mut readers[0]), read_all(&mut readers[1]));
+    assert_eq!(unread.memory(), 0);
 }
 
 #[test]

@@ -30,7 +30,11 @@ fn run(input: &[u8], cuts: &[usize], limits: Limits) -> (Vec<Request>, Option<Pr
                 Ok(Progress::Complete { consumed }) => {
                     let len = out.bytes(&buffer).len();
                     assert!(out.ranges().iter().all(|&(_, end)| len >= end as usize));
-                    requests.push(out.iter(&buffer).map(<[u8]>::to_vec).collect());
+                    let request: Request = out.iter(&buffer).map(<[u8]>::to_vec).collect();
+                    let sent = &buffer[..consumed];
+                    let is_canonical = sent == command(&request);
+                    assert_eq!(out.is_canonical(), is_canonical, "{}", sent.escape_ascii());
+                    requests.push(request);
                     buffer.drain(..consumed);
                 }
             }
@@ -63,6 +67,30 @@ fn finds_requests() {
         let expected: Vec<Request> =
             expected.iter().map(|all| all.iter().map(|one| one.to_vec()).collect()).collect();
         assert_eq!(whole(input), (expected, None), "{}", input.escape_ascii());
+    }
+}
+
+#[test]
+fn any_odd_line_end_is_noticed_and_forgotten_with_its_request() {
+    // Lengths of one digit, two and three, behind a count of one digit and of two.
+    for count in [3, 12] {
+        let request: Request =
+            [1, 10, 100].iter().cycle().take(count).map(|&len| vec![b'x'; len]).collect();
+        let canonical = command(&request);
+        for (at, byte) in canonical.iter().enumerate() {
+            let ends_bulk = *byte == b'\r' && canonical[at - 1] == b'x';
+            if *byte != b'\n' && !ends_bulk {
+                continue;
+            }
+            let mut input = [&canonical[..], b"*0\r?", &canonical].concat();
+            input[at] = b'?';
+            for cut in [0, at, at + 1, at + 2] {
+                assert_eq!(
+                    run(&input, &[cut], Limits::default()),
+                    (vec![request.clone(); 2], None)
+                );
+            }
+        }
     }
 }
 

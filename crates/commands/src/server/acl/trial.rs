@@ -40,7 +40,7 @@ fn dry_run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.bytes()?;
     let whole = args.request();
     let ranges = whole.ranges.get(whole.len() - args.left()..).unwrap_or_default();
-    let request = Request { bytes: whole.bytes, ranges };
+    let request = Request::new(whole.bytes, ranges);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let user = cx
         .node

@@ -64,6 +64,31 @@ fn a_replica_proves_what_it_holds() {
 }
 
 #[test]
+fn the_stream_is_canonical_however_a_request_came() {
+    let primary = Server::start(settings());
+    let mut reader = primary.node.log.reader(primary.node.log.end()).unwrap();
+    let canonical = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
+    let forms = [
+        canonical,
+        "SET k \"v\"\n",
+        "*3\r?$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n",
+        "*3\r\n$3\r\nSET\r\n$1\r?k\r\n$1\r\nv\r\n",
+        "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv??",
+        // Empty requests around it are not its own.
+        "\r\n*0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n\r\n",
+    ];
+    let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
+    socket.write_all(forms.concat().as_bytes()).unwrap();
+    for reply in BufReader::new(socket).lines().take(forms.len()) {
+        assert_eq!(reply.unwrap(), "+OK");
+    }
+    let mut stream = Vec::new();
+    reader.read(usize::MAX, &mut stream).unwrap();
+    let expected = format!("*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n{}", canonical.repeat(forms.len()));
+    assert_eq!(String::from_utf8(stream).unwrap(), expected);
+}
+
+#[test]
 fn writes_wait_for_a_replica_that_reads_slowly() {
     let with = settings();
     let limit = ClassLimit { hard_bytes: 32 << 20, soft_bytes: 0, soft_seconds: 0 };
