@@ -73,6 +73,7 @@ const RULES: &[Rule] = &[
     sentinels::disagreement,
     sentinels::too_few,
     sentinels::nobody_to_promote,
+    syncs::endless,
     syncs::storm,
     syncs::broken_link,
     memory::full,

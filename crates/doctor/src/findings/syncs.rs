@@ -10,6 +10,10 @@ const FAILED_MIN: u64 = 2;
 const HELD_S: u64 = 120;
 /// What it should hold in any case.
 const BACKLOG_BYTES_MIN: u64 = 64 << 20;
+/// How many bytes of data a full sync is taken to copy in a second: few, as over a network that the stream fills too.
+const COPIED_BYTES_PER_S: u64 = 50 << 20;
+/// What a backlog on disk should hold in any case.
+const DISK_BYTES_MIN: u64 = 1 << 30;
 /// How long a replica may be without its primary.
 const LINK_DOWN_MAX_S: u64 = 10;
 
@@ -26,8 +30,6 @@ pub(super) fn storm(seen: &Seen, findings: &mut Vec<Finding>) {
         if failed < FAILED_MIN || backlog >= wanted / 2 {
             continue;
         }
-        let waiting = primary.replicas().into_iter().filter(|replica| replica.state != "online");
-        let waiting: Vec<String> = waiting.map(|replica| replica.at.to_string()).collect();
         let full = primary.number("sync_full");
         let mut evidence = vec![
             format!(
@@ -39,9 +41,7 @@ pub(super) fn storm(seen: &Seen, findings: &mut Vec<Finding>) {
                 bytes(primary.write_rate)
             ),
         ];
-        if !waiting.is_empty() {
-            evidence.push(format!("being synced now: {}", waiting.join(", ")));
-        }
+        evidence.extend(being_synced(primary));
         let what = "keep more of the stream";
         findings.push(Finding {
             name: "full-resyncs",
@@ -50,6 +50,49 @@ pub(super) fn storm(seen: &Seen, findings: &mut Vec<Finding>) {
             mend: set(what, group(seen, primary), "repl-backlog-size", &wanted.to_string()),
         });
     }
+}
+
+/// Replicas are dropped before their full sync is over, since more is written meanwhile than memory may hold for them. Only
+/// Redoubt can leave that to a disk.
+pub(super) fn endless(seen: &Seen, findings: &mut Vec<Finding>) {
+    let could_use_a_disk = |server: &&Server| {
+        !server.text("redoubt_version").is_empty()
+            && server.text("repl_backlog_disk_bytes").is_empty()
+    };
+    for primary in seen.servers.iter().filter(could_use_a_disk) {
+        let dropped = primary.number("client_output_buffer_limit_disconnections");
+        let full = primary.number("sync_full");
+        // Subscribers are dropped for their limit too, but leave no full sync behind.
+        let repeated = full.saturating_sub(primary.replicas().len() as u64);
+        let Some(waiting) = being_synced(primary).filter(|_| dropped.min(repeated) >= FAILED_MIN)
+        else {
+            continue;
+        };
+        let (data, rate) = (primary.number("used_memory"), primary.write_rate);
+        // Twice the copy, since the replica has what was written to apply afterwards.
+        let held_s = (2 * data / COPIED_BYTES_PER_S).max(HELD_S);
+        let wanted = (rate * held_s).max(DISK_BYTES_MIN).next_power_of_two();
+        let what = format!("keep up to {} of the stream in files in its `dir`", bytes(wanted));
+        findings.push(Finding {
+            name: "endless-full-sync",
+            cause: format!("replicas of {} are dropped before they have all data", primary.at()),
+            evidence: vec![
+                format!(
+                    "there were {full} full syncs; {dropped} connections passed their output limit"
+                ),
+                format!("it holds {}, and {} a second are written now", bytes(data), bytes(rate)),
+                waiting,
+            ],
+            mend: set(&what, [primary], "repl-backlog-disk-size", &wanted.to_string()),
+        });
+    }
+}
+
+/// Tells whose full sync is under way, if there is one.
+fn being_synced(primary: &Server) -> Option<String> {
+    let waiting = primary.replicas().into_iter().filter(|replica| replica.state != "online");
+    let waiting: Vec<String> = waiting.map(|replica| replica.at.to_string()).collect();
+    (!waiting.is_empty()).then(|| format!("being synced now: {}", waiting.join(", ")))
 }
 
 /// A replica whose primary answers us, but not it.
@@ -113,6 +156,31 @@ mod tests {
                 format!("sync_full:{full}\r\nsync_partial_err:2\r\nrepl_backlog_size:1024");
             let servers = vec![primary(1, &fields, &[2, 3]), replica(2, "", 1), replica(3, "", 1)];
             assert_eq!(names(storm, &Seen { servers, ..Seen::default() }), expected, "{full}");
+        }
+    }
+
+    #[test]
+    fn a_full_sync_that_begins_again_and_again_gets_a_backlog_on_disk() {
+        let looping = "redoubt_version:1\r\nsync_full:3\r\nclient_output_buffer_limit_disconnections:2\r\n\
+                       slave0:ip=10.0.0.1,port=2,state=wait_bgsave,offset=0,lag=0\r\nused_memory:1000";
+        for (change, rate, expected) in [
+            (("", ""), 0, Some(1_u64 << 30)),
+            // Two minutes of 10 MB; twice the 400 s of a copy.
+            (("", ""), 10 << 20, Some(2 << 30)),
+            (("memory:1000", "memory:20971520000"), 10 << 20, Some(8 << 30)),
+            (("wait_bgsave", "online"), 0, None),
+            (("sync_full:3", "sync_full:2"), 0, None),
+            (("disconnections:2", "disconnections:1"), 0, None),
+            (("redoubt_version", "redis_version"), 0, None),
+            (("used_memory", "repl_backlog_disk_bytes"), 0, None),
+        ] {
+            let mut server = primary(1, &looping.replacen(change.0, change.1, 1), &[]);
+            server.write_rate = rate;
+            let seen = Seen { servers: vec![server], ..Seen::default() };
+            let words: Vec<String> = found(endless, &seen).iter().flat_map(words).collect();
+            let expected =
+                expected.map(|size| format!("1: CONFIG SET repl-backlog-disk-size {size}"));
+            assert_eq!(words, Vec::from_iter(expected), "{change:?} {rate}");
         }
     }
 

@@ -27,21 +27,22 @@ const BUSES_BELOW: u16 = 32_000;
 
 /// All troubles, with our servers and sentinels.
 pub fn mends_redoubt(stage: &Stage) -> Outcome {
-    all(stage, &stage.ours)
-}
-
-/// All troubles, with those of stock.
-pub fn mends_stock(stage: &Stage) -> Outcome {
-    all(stage, &stage.stock)
-}
-
-fn all(stage: &Stage, servers: &Program) -> Outcome {
     let doctor = Doctor::new(stage)?;
-    two_primaries(&doctor, servers)?;
-    full_resyncs(&doctor, servers)?;
-    full_memory(&doctor, servers)?;
-    slow_commands(&doctor, servers)?;
-    lost_primary(&doctor, servers)
+    endless_full_sync(&doctor, &stage.ours)?;
+    of_any_server(&doctor, &stage.ours)
+}
+
+/// The troubles that those of stock can be rid of.
+pub fn mends_stock(stage: &Stage) -> Outcome {
+    of_any_server(&Doctor::new(stage)?, &stage.stock)
+}
+
+fn of_any_server(doctor: &Doctor<'_>, servers: &Program) -> Outcome {
+    two_primaries(doctor, servers)?;
+    full_resyncs(doctor, servers)?;
+    full_memory(doctor, servers)?;
+    slow_commands(doctor, servers)?;
+    lost_primary(doctor, servers)
 }
 
 /// Nothing is wrong with what `redoubt up` makes.
@@ -207,6 +208,28 @@ fn full_resyncs(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let name = "repl-backlog-size";
     let size = nodes[1].wire()?.ok(&["CONFIG", "GET", name])?.field(name);
     ensure(size != "16384", || "the replica keeps a small backlog".to_owned())
+}
+
+/// More is written during each full sync than memory may hold for the replica.
+fn endless_full_sync(doctor: &Doctor<'_>, program: &Program) -> Outcome {
+    let settings = [
+        "client-output-buffer-limit replica 2mb 0 0",
+        "repl-diskless-sync-delay 0",
+        // With a thousand keys no copy ends in time.
+        "rdb-key-save-delay 100000",
+    ];
+    let primary = servers(doctor, program, "busy", 0, &settings.map(str::to_owned))?.remove(0);
+    let replica = servers(doctor, program, "fresh", 0, &[])?.remove(0);
+    let (mut wire, value) = (primary.wire()?, "v".repeat(100_000));
+    for number in 0..1000 {
+        wire.ok(&["SET", &format!("key:{number}"), "v"])?;
+    }
+    replica.ask(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
+    wait::until("a third full sync", TROUBLE_MS, || {
+        wire.ok(&["SET", "large", &value]).ok()?;
+        (primary.info("stats", "sync_full") == "3").then_some(())
+    })?;
+    doctor.mend(&[primary.port], "endless-full-sync")
 }
 
 /// Writes are refused for want of memory.
