@@ -140,22 +140,28 @@ fn create_files(options: &Options, dir: &Path) -> Result<(), String> {
     files::enter(dir)
 }
 
-/// Waits until all nodes serve, and shares the slots out among them if nobody has any.
+/// Waits until the nodes say whether they have slots, and shares those out among them if nobody has any.
 fn join(options: &Options, nodes: &[Node], stop: &AtomicBool) -> Result<(), String> {
     let began = base::clock::monotonic();
-    let is_late = || base::clock::monotonic().since(began) > READY_MAX;
-    while !nodes.iter().all(|node| observe::lives(node.server_door())) {
-        if stop.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        if is_late() {
+    while !stop.load(Ordering::Acquire) {
+        if nodes.iter().all(|node| observe::lives(node.server_door())) {
+            // Who loads does not tell its slots, and may take as long as its data are large.
+            let all_tell = !nodes.iter().any(|node| observe::loads(node.server_door()));
+            if nodes.iter().any(|node| View::of(node).is_some_and(|view| view.has_slots())) {
+                break;
+            }
+            if all_tell {
+                return share_slots(options, nodes);
+            }
+        } else if base::clock::monotonic().since(began) > READY_MAX {
             return Err("not all nodes serve; see redoubt.log in their folders".to_owned());
         }
         thread::sleep(REAP);
     }
-    if nodes.iter().any(|node| View::of(node).is_some_and(|view| view.has_slots())) {
-        return Ok(());
-    }
+    Ok(())
+}
+
+fn share_slots(options: &Options, nodes: &[Node]) -> Result<(), String> {
     let program = std::env::current_exe().map_err(|error| format!("no program to run: {error}"))?;
     let replicas = options.replicas.unwrap_or(REPLICAS).to_string();
     let mut command = Command::new(program);

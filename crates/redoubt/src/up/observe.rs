@@ -99,6 +99,12 @@ pub(super) fn lives(server: Door<'_>) -> bool {
     ask(&mut None, Door { password: "", ..server }, &["PING"]).is_some()
 }
 
+/// Whether a server says that it is still loading its data.
+pub(super) fn loads(server: Door<'_>) -> bool {
+    let text = ask(&mut None, server, &["INFO", "persistence"]).and_then(text_of);
+    text.is_some_and(|text| field(&text, "loading") == Some("1"))
+}
+
 /// Asks over a kept connection; a failure drops it, so that the next look connects anew.
 pub(super) fn ask(client: &mut Option<Client>, door: Door<'_>, words: &[&str]) -> Option<Value> {
     let mut open = client.take().or_else(|| connect(door))?;

@@ -597,17 +597,25 @@ fn a_cluster_is_made_and_goes_on_with_its_slots() {
         Process(command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap())
     };
     let said = || fs::read_to_string(dir.path().join("said")).unwrap();
-    let ask = |words: &[&str]| {
-        let mut client = Client::new(TcpStream::connect(("127.0.0.1", port)).unwrap());
+    let ask = |node: u16, words: &[&str]| {
+        let mut client = Client::new(TcpStream::connect(("127.0.0.1", port + node)).unwrap());
         client.call(words)
     };
     for options in [&["--replicas", "0", "--port", &port.to_string()][..], &[]] {
         let mut supervisor = run(options);
         wait_until(|| said().contains("cluster ready: 3 shards, 3 nodes"), said);
         // Slot 12182 is the last node's.
-        let moved = ask(&["get", "foo"]);
+        let moved = ask(0, &["get", "foo"]);
         let expected = format!("MOVED 12182 127.0.0.1:{}", port + 2);
         assert_eq!(moved.as_error().as_deref(), Some(expected.as_str()));
+        // A key of each node, which takes it a second to load: meanwhile none of them tells its slots.
+        for (node, key) in (0..).zip(["b", "c", "foo"]) {
+            let before = ask(node, &["getset", key, "v"]);
+            assert_eq!(before.as_text().as_deref(), options.is_empty().then_some("v"));
+            let file = dir.path().join(format!("redoubt-cluster/node-{node}/redoubt.conf"));
+            fs::write(&file, fs::read_to_string(&file).unwrap() + "key-load-delay 1000000\n")
+                .unwrap();
+        }
         supervisor.signal("INT");
         assert!(supervisor.0.wait().unwrap().success(), "{}", said());
         TcpStream::connect(("127.0.0.1", port)).unwrap_err();
