@@ -155,7 +155,7 @@ fn an_error_ends_the_run() {
     assert_eq!(text.trim(), "Error from server: ERR no");
     let text = output(serve(|_| b"-NOAUTH no\r\n".to_vec()), "-q").unwrap_err();
     assert!(text.ends_with("replied with error:\nNOAUTH no"), "{text}");
-    let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let free = ports::free(1).unwrap();
     let text = output(free, "-q").unwrap_err();
     assert_eq!(text, format!("Could not connect to Redis at 127.0.0.1:{free}: Connection refused"));
 }

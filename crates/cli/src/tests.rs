@@ -218,9 +218,7 @@ fn lines_are_commands() {
 
 #[test]
 fn nobody_there() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    drop(listener);
+    let port = ports::free(1).unwrap();
     let told = format!("Could not connect to Redis at 127.0.0.1:{port}: Connection refused\n");
     assert_eq!(run_with(&format!("-p {port} ping"), "", &[]), (1, String::new(), told.clone()));
     let twice = told.repeat(2);

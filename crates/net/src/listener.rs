@@ -406,8 +406,7 @@ mod tests {
     /// Settings that ask for `bind` on a port that is free on every address.
     fn settings(bind: &str) -> Settings {
         let settings = Settings::default();
-        let free = TcpListener::bind("0.0.0.0:0").expect("a port").local_addr().expect("bound");
-        settings.port.set(i64::from(free.port()));
+        settings.port.set(i64::from(ports::free(1).expect("a port")));
         set(&settings, bind);
         settings
     }

@@ -137,9 +137,7 @@ fn unix_sockets_work() {
 
 #[test]
 fn a_refused_connection_names_the_address() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    drop(listener);
+    let port = ports::free(1).unwrap();
     let error = Client::connect(&Address::tcp("127.0.0.1", port), PATIENCE).unwrap_err();
     let text = error.to_string();
     assert!(text.starts_with(&format!("could not connect to 127.0.0.1:{port}: ")), "{text}");

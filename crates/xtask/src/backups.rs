@@ -15,7 +15,7 @@ use crate::process::Process;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::wire::{Reading, Wire};
-use crate::{ports, run, wait, workspace};
+use crate::{run, wait, workspace};
 use base::random::Random;
 use base::{Millis, clock};
 use place::{Kind, Place};

@@ -14,7 +14,7 @@ use crate::interop::Stage;
 use crate::node::Node;
 use crate::program::Program;
 use crate::wire::{Reading, Wire};
-use crate::{ports, wait, workspace};
+use crate::{wait, workspace};
 use base::random::Random;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -13,7 +13,6 @@ use crate::arguments::Arguments;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::interop::Stage;
 use crate::node::Node;
-use crate::ports;
 use crate::program::Program;
 use crate::wait;
 use crate::wire::{Wire, shown};

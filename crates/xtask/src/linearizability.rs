@@ -15,7 +15,7 @@ use crate::interop::Stage;
 use crate::node::Node;
 use crate::program::{Kind, Program};
 use crate::wire::{Wire, shown};
-use crate::{ports, workspace};
+use crate::workspace;
 use base::clock::monotonic_us;
 use base::random::Random;
 use model::{Op, Value};

@@ -25,7 +25,6 @@ mod package;
 mod page;
 mod papers;
 mod partitions;
-mod ports;
 mod process;
 mod program;
 mod programs;

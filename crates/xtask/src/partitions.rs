@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::wire::{Reading, Wire};
-use crate::{ports, run, wait, workspace};
+use crate::{run, wait, workspace};
 use base::clock;
 use rustix::process::Signal;
 use std::collections::BTreeSet;

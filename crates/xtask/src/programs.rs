@@ -13,7 +13,7 @@ use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
-use crate::{ports, workspace};
+use crate::workspace;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::failure::Outcome;
 use crate::node::Node;
 use crate::program::Program;
-use crate::{papers, ports, wait};
+use crate::{papers, wait};
 use std::path::Path;
 
 /// Primaries; as many replicas, one each, follow them in the list of nodes.

@@ -6,8 +6,8 @@
 use crate::failure::{During, Outcome};
 use crate::node::Node;
 use crate::program::{Kind, Program};
+use crate::wait;
 use crate::wire::{Reading, Wire};
-use crate::{ports, wait};
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 

@@ -12,7 +12,7 @@ fn asker(address: &HostPort) -> Result<Asker, String> {
 
 #[test]
 fn a_node_that_is_named_and_gone_is_shown() {
-    let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let gone = ports::free(1).unwrap();
     let info = format!(
         "# Server\r\nrun_id:a\r\n# Replication\r\nrole:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:{gone}\r\n"
     );

@@ -87,9 +87,9 @@ fn a_server_that_answers_info_alone_is_up() {
 
 #[test]
 fn a_dead_target_is_down_and_says_why() {
-    let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let gone = format!("127.0.0.1:{}", ports::free(1).unwrap());
     let service = service(&["--redis.addr="]);
-    let (status, page) = get(&service, "/scrape", &[("target", &gone.to_string())]);
+    let (status, page) = get(&service, "/scrape", &[("target", &gone)]);
     assert_eq!(status, 200);
     assert!(page.contains("redis_up 0") && page.contains("refused"), "{page}");
     assert!(!get(&service, "/metrics", &[]).1.contains("redis_up"));

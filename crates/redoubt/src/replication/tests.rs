@@ -76,14 +76,10 @@ fn settings() -> Settings {
     settings
 }
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 impl Server {
     fn start(settings: Settings) -> Server {
         static COUNT: AtomicU64 = AtomicU64::new(0);
-        let port = free_port();
+        let port = ports::free(1).unwrap();
         settings.port.set(i64::from(port));
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let dir = std::env::temp_dir().join(format!("redoubt-{}-{number}", std::process::id()));

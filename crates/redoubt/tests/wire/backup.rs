@@ -4,7 +4,7 @@ use crate::server::{Client, Process, Server, wait_until};
 use resp::value::Value;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
@@ -129,7 +129,7 @@ fn a_backup_goes_on_when_the_password_changes() {
 #[test]
 fn one_backup_alone_fails_if_no_server_can_be_read_from() {
     let closed = Server::start(&["--requirepass", "secret"]);
-    let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let nobody = ports::free(1).unwrap();
     let store = tempfile::tempdir().unwrap();
     for (port, reason) in [(nobody, "Connection refused"), (closed.port, "NOAUTH")] {
         let address = format!("127.0.0.1:{port}");
@@ -144,10 +144,6 @@ fn one_backup_alone_fails_if_no_server_can_be_read_from() {
 }
 
 /// A port that nobody has.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 /// Up to which second everything is kept, as is told at `port`.
 fn kept_s(port: u16) -> Option<u64> {
     told_s(port, "kept")
@@ -169,7 +165,7 @@ fn prometheus_is_told_up_to_when_everything_is_kept() {
     let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let store = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", server.port);
-    let port = free_port();
+    let port = ports::free(1).unwrap();
     let words = ["run", &address, "--listen", &port.to_string()];
     let run = || Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let keeper = run();
@@ -194,7 +190,7 @@ fn what_was_missed_is_kept_when_a_later_second_is_told() {
     const KEYS: usize = 2_000;
     let server = Server::start(&["--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"]);
     let store = tempfile::tempdir().unwrap();
-    let (address, port) = (format!("127.0.0.1:{}", server.port), free_port());
+    let (address, port) = (format!("127.0.0.1:{}", server.port), ports::free(1).unwrap());
     let words = ["run", &address, "--listen", &port.to_string()];
     let keeper = Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let now_s = || base::clock::unix().0 / 1000;
@@ -302,7 +298,7 @@ fn one_backup_follows_a_whole_cluster_and_its_slots() {
         nodes[to].wait("cluster nodes", has_come);
     };
     let store = tempfile::tempdir().unwrap();
-    let (port, replica) = (free_port(), format!("127.0.0.1:{}", nodes[3].server.port));
+    let (port, replica) = (ports::free(1).unwrap(), format!("127.0.0.1:{}", nodes[3].server.port));
     let words = ["run", &replica, "--listen", &port.to_string()];
     let run = || Process(command(&words, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let wait_for_all = || {

@@ -2,7 +2,6 @@
 
 use crate::server::{Server, ask, wait_until};
 use resp::value::Value;
-use std::net::TcpListener;
 use tempfile::TempDir;
 
 const ENABLED: &[&str] = &[
@@ -26,7 +25,7 @@ pub(crate) fn start_in(dir: TempDir) -> Node {
 
 /// A node with `more` options, or its folder and what it said when it did not start.
 pub(crate) fn start_with(dir: TempDir, more: &[&str]) -> Result<Node, (TempDir, String)> {
-    let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let bus = ports::free(1).unwrap().to_string();
     let options = [ENABLED, &["--cluster-port", &bus], more].concat();
     Server::start_in(dir, &options).map(|server| Node { server, bus })
 }

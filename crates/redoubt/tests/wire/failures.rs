@@ -3,7 +3,7 @@
 use crate::failover::{count_up, number};
 use crate::server::{Client, Process, Server, request, wait_until};
 use resp::value::Value;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::sync::atomic::AtomicBool;
 use std::thread;
@@ -157,7 +157,7 @@ fn a_server_alone_takes_no_writes_until_somebody_takes_its_data_as_they_are() {
 
 /// A sentinel alone, whose word counts.
 fn sentinel_of(primary: &Server, dir: &tempfile::TempDir) -> (Process, u16) {
-    let port = TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().port();
+    let port = ports::free(1).unwrap();
     let text = format!(
         "port {port}\nbind 127.0.0.1\nsentinel monitor m 127.0.0.1 {} 1\n\
          sentinel down-after-milliseconds m 500\n",

@@ -3,13 +3,9 @@
 use crate::failover::{count_up, number};
 use crate::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::AtomicBool;
 use std::thread;
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
 
 /// Whoever is promoted drops its clients.
 fn is_primary(server: &Server) -> bool {
@@ -21,7 +17,7 @@ fn is_primary(server: &Server) -> bool {
 
 /// Three servers that are their own sentinels and know each other; the first one is the primary.
 fn group() -> [Server; 3] {
-    let sentinels = [free_port(), free_port(), free_port()];
+    let sentinels = [(); 3].map(|()| ports::free(1).unwrap());
     let start = |index: usize, options: &[&str]| {
         let port = sentinels[index].to_string();
         Server::start(&[&["--sentinel-port", &port][..], options].concat())
@@ -75,7 +71,7 @@ fn a_primary_that_was_replaced_in_its_sleep_acknowledges_nothing_when_it_wakes()
 #[test]
 fn a_primary_that_starts_from_an_older_snapshot_is_replaced_though_it_has_outgrown_its_replica() {
     let old = Server::start(&["--repl-diskless-sync-delay", "0"]);
-    let (port, sentinel) = (old.port.to_string(), free_port());
+    let (port, sentinel) = (old.port.to_string(), ports::free(1).unwrap());
     let watches = ["--sentinel-port", &sentinel.to_string(), "--replicaof", "127.0.0.1", &port];
     let replica = Server::start(&watches);
     let mut client = old.connect();

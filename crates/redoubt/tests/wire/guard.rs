@@ -5,10 +5,10 @@ use resp::value::Value;
 use std::net::TcpListener;
 use tempfile::TempDir;
 
-/// A directory with a file that makes a server there, on `bind`, a sentinel.
-fn sentinel_on(bind: &str, lines: &str) -> TempDir {
+/// A directory with a file that makes a server there a sentinel.
+fn with_sentinel(lines: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let port = TcpListener::bind((bind, 0)).unwrap().local_addr().unwrap().port();
+    let port = ports::free(1).unwrap();
     let text = format!("sentinel-port {port}\n{lines}");
     std::fs::write(dir.path().join("group.conf"), text).unwrap();
     dir
@@ -24,7 +24,7 @@ fn a_server_asks_its_sentinel_where_that_listens() {
     let primary = Server::start(&[]);
     for bind in ["127.0.0.2", "127.0.0.1", "0.0.0.0"] {
         let monitor = format!("sentinel monitor m 127.0.0.1 {} 1", primary.port);
-        let dir = sentinel_on(bind, &monitor);
+        let dir = with_sentinel(&monitor);
         let options = ["--bind", bind, "--include", "group.conf"];
         let server = Server::start_in(dir, &options).map_err(|(_, said)| said).unwrap();
         assert_eq!(role(&server), Value::Bulk(b"slave".to_vec()), "{bind}");
@@ -47,7 +47,7 @@ fn start_beside_a_fuller_replica(priority: &str, timeouts: &str) -> Server {
          replica-announce-ip 127.0.0.1\nreplica-announce-port {port}\n",
         replica.port
     );
-    let dir = sentinel_on("127.0.0.1", &lines);
+    let dir = with_sentinel(&lines);
     let started = Server::start_in(dir, &["--include", "group.conf"]);
     started.map_err(|(_, said)| said).unwrap()
 }

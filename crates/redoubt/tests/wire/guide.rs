@@ -4,7 +4,7 @@
 use crate::server::{Client, wait_until};
 use resp::value::Value;
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -37,7 +37,7 @@ impl Machine {
     fn new() -> Machine {
         let folder = tempfile::tempdir().unwrap();
         // Whoever listens there next: nobody else is given it soon.
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = ports::free(1).unwrap();
         let machine = Machine { folder, port: port.to_string() };
         for folder in ["data", "bin"] {
             fs::create_dir(machine.at(folder)).unwrap();

@@ -16,10 +16,6 @@ fn ok() -> Value {
 /// Connects and says PING.
 fn pings(at: (&str, u16)) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(at)?;
-    if stream.local_addr()? == stream.peer_addr()? {
-        // While nobody listens, a connection may be given that very port and meet itself.
-        return Err(std::io::ErrorKind::ConnectionRefused.into());
-    }
     stream.write_all(b"PING\r\nQUIT\r\n").unwrap();
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
@@ -30,7 +26,7 @@ fn pings(at: (&str, u16)) -> std::io::Result<String> {
 fn who_connects_first_is_served() {
     for _ in 0..8 {
         let dir = tempfile::tempdir().unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = ports::free(1).unwrap();
         let mut server = Command::new(Server::program());
         server.args(["server", "--bind", "127.0.0.1", "--port", &port.to_string()]);
         server.current_dir(dir.path()).stdout(Stdio::null());

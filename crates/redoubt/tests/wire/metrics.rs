@@ -11,7 +11,7 @@ const GUEST: &str = "Z3Vlc3Q6c2VjcmV0";
 
 /// A server with pages, and their port.
 fn start(options: &[&str]) -> (Server, u16) {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = ports::free(1).unwrap();
     let server = Server::start(&[&["--metrics-port", &port.to_string()][..], options].concat());
     (server, port)
 }

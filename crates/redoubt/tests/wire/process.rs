@@ -4,7 +4,7 @@
 use crate::server::{Client, Server, request, wait_until};
 use resp::value::Value;
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 fn ok() -> Value {
@@ -197,7 +197,7 @@ fn a_log_that_cannot_be_opened_ends_the_start() {
 #[test]
 fn a_daemon_reads_what_came_from_standard_input() {
     let dir = tempfile::tempdir().unwrap();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = ports::free(1).unwrap();
     let path = dir.path().to_str().unwrap();
     let lines = format!("daemonize yes\nport {port}\nrequirepass secret\ndir {path}\nsave \"\"\n");
     let mut starter = Command::new(Server::program())

@@ -4,10 +4,9 @@ use resp::value::{Decoder, Value};
 use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::process::{Child, Command};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -83,7 +82,7 @@ impl Server {
         // Without its password a server does not say that it loads.
         let auth = option("--requirepass").map_or(String::new(), |word| format!("AUTH {word}\r\n"));
         for _ in 0..STARTS_MAX {
-            let free = || fresh_port(host);
+            let free = || ports::free(1).unwrap();
             let port = option("--port").map_or_else(free, |port| port.parse().unwrap());
             let output = Output(tempfile::tempfile().unwrap());
             let child = Command::new(env!("CARGO_BIN_EXE_redoubt"))
@@ -229,29 +228,13 @@ pub fn wait_until(mut holds: impl FnMut() -> bool, otherwise: impl Fn() -> Strin
     }
 }
 
-/// A free port that no other server of this run was given: that one would answer in the place of ours, which could not
-/// listen.
-fn fresh_port(host: &str) -> u16 {
-    static GIVEN: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
-    loop {
-        let port = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap().port();
-        if !GIVEN[usize::from(port)].swap(true, Ordering::Relaxed) {
-            return port;
-        }
-    }
-}
-
 fn wait_for(child: &mut Child, at: (&str, u16), auth: &str) -> bool {
     let began = base::clock::monotonic();
     loop {
         if child.try_wait().unwrap().is_some() {
             return false;
         }
-        // While nobody listens, a connection may be given that very port and meet itself.
-        let met_itself = |stream: &TcpStream| stream.local_addr().ok() == stream.peer_addr().ok();
-        if let Ok(stream) = TcpStream::connect(at)
-            && !met_itself(&stream)
-        {
+        if let Ok(stream) = TcpStream::connect(at) {
             stream.set_read_timeout(Some(PATIENCE)).unwrap();
             let mut client = Client::new(stream);
             // While it loads, it says so; when it ends, it resets the connection.

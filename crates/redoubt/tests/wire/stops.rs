@@ -2,7 +2,7 @@
 
 use crate::server::{Client, Process, Server, request, wait_until};
 use resp::value::Value;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 /// Says PING; whether it is answered that data is loaded.
@@ -22,7 +22,7 @@ fn a_load_is_no_reason_to_stay() {
     let dir = writer.kill();
     let before = std::fs::read(dir.path().join("dump.rdb")).unwrap();
     for words in ["shutdown", "shutdown nosave", "shutdown now", "shutdown save force", ""] {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = ports::free(1).unwrap();
         let mut server = Command::new(Server::program());
         server.args(["server", "--bind", "127.0.0.1", "--port", &port.to_string()]);
         // Far longer than anybody waits here.

@@ -80,7 +80,7 @@ fn says_who_supervises(stream: impl Read + Write) {
 #[test]
 fn systemd_hears_of_a_sentinel() {
     let dir = tempfile::tempdir().unwrap();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = ports::free(1).unwrap();
     let conf = dir.path().join("sentinel.conf");
     let lines = format!("port {port}\nbind 127.0.0.1\nunixsocket socket\nsupervised systemd\n");
     std::fs::write(&conf, lines).unwrap();

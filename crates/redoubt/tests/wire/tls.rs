@@ -5,7 +5,7 @@ use resp::value::Value;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs;
 use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -61,7 +61,7 @@ impl Papers {
 
     /// A server that speaks TLS at the port given back as well.
     fn server(&self, options: &[&str]) -> (Server, u16) {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = ports::free(1).unwrap();
         let files = [self.text("server.crt"), self.text("server.key"), self.text("ca.crt")];
         let port_text = port.to_string();
         let mut words = vec!["--tls-port", &port_text, "--tls-cert-file", &files[0]];
@@ -185,7 +185,7 @@ fn refuses_strangers<S: Read + Write>(mut client: Client<S>, rows: &[Value], oth
 #[test]
 fn who_has_not_logged_in_is_refused_everything_at_every_port() {
     let papers = Papers::new();
-    let sentinel = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let sentinel = ports::free(1).unwrap();
     let sentinel_text = sentinel.to_string();
     let passwords = ["--requirepass", "word", "--sentinel-requirepass", "word"];
     let ports = ["--unixsocket", "door", "--sentinel-port", &sentinel_text];

@@ -9,7 +9,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use tempfile::TempDir;
 
 /// Attempts to start, since somebody else may take a port first.
@@ -19,12 +18,9 @@ const NODES: u16 = 2;
 /// The first sentinel's port is so much above the first server's.
 const SENTINELS_ABOVE: u16 = 4;
 
-/// The first port of the next group. Below those that the system gives to connections: whoever tries
-/// to connect to one of those while nobody listens there may be connected to itself, and hold it.
-pub(crate) fn next_port() -> u16 {
-    static GROUPS: AtomicU32 = AtomicU32::new(0);
-    let number = std::process::id() + GROUPS.fetch_add(1, Ordering::Relaxed) * 97;
-    10_000 + u16::try_from(number % 2_000).unwrap() * 2 * SENTINELS_ABOVE
+/// The first port of the next group.
+fn next_port() -> u16 {
+    ports::free(2 * SENTINELS_ABOVE).unwrap()
 }
 
 /// A group that ends with the test.
@@ -584,12 +580,7 @@ fn a_group_that_encrypts_everything_fails_over() {
 #[test]
 fn a_cluster_is_made_and_goes_on_with_its_slots() {
     let dir = tempfile::tempdir().unwrap();
-    // The buses are on ports that are 10,000 higher, and the system gives those from 32768 on to connections.
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let are_free =
-        |port: &u16| (*port..port + 3).all(|port| is_free(port) && is_free(port + 10_000));
-    let port =
-        std::iter::repeat_with(next_port).filter(|port| *port < 22_000).find(are_free).unwrap();
+    let port = next_port();
     let run = |options: &[&str]| {
         let output = fs::File::create(dir.path().join("said")).unwrap();
         let mut command = Command::new(Server::program());

@@ -9,7 +9,7 @@ use crate::process::Process;
 use crate::program::Program;
 use crate::setup::promtool;
 use crate::wire::Wire;
-use crate::{page, ports, run, wait, workspace};
+use crate::{page, run, wait, workspace};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;

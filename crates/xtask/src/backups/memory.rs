@@ -5,7 +5,7 @@ use crate::node::Node;
 use crate::process::Process;
 use crate::program::Program;
 use crate::wire::Wire;
-use crate::{ports, wait, workspace};
+use crate::{wait, workspace};
 use base::clock;
 use std::fs;
 use std::path::Path;

@@ -3,7 +3,7 @@
 use crate::failure::{Outcome, ensure};
 use crate::process::Process;
 use crate::setup::stores;
-use crate::{page, ports, run, wait};
+use crate::{page, run, wait};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::program::Program;
 use crate::setup::valgrind;
 use crate::verdicts::Verdicts;
-use crate::{ports, run, shards, wait, workspace};
+use crate::{run, shards, wait, workspace};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;

@@ -13,8 +13,8 @@ use super::{CONNECTIONS, GENERATOR_CPU, Measuring, Plan, REDOUBT, SERVER_CPU, ST
 use crate::failure::{During, Outcome, ensure};
 use crate::node::Node;
 use crate::verdicts::Verdicts;
+use crate::wait;
 use crate::wire::Wire;
-use crate::{ports, wait};
 use base::clock;
 use std::fmt::Write;
 use std::fs;

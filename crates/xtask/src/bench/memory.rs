@@ -8,7 +8,6 @@ use super::Measuring;
 use super::report::machine;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
-use crate::ports;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::wire::Wire;

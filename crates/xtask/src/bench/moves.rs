@@ -12,7 +12,7 @@ use crate::node::{Node, REPLY_MS};
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::wire::{Reading, Wire};
-use crate::{ports, run, shards, wait};
+use crate::{run, shards, wait};
 use base::clock;
 use base::random::Random;
 use std::fmt::Write;

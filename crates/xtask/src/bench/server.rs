@@ -4,7 +4,7 @@ use super::generator::{Generator, Load};
 use crate::failure::{During, Failure, Outcome};
 use crate::node::Node;
 use crate::program::Program;
-use crate::{papers, ports, wait};
+use crate::{papers, wait};
 use base::Processors;
 use rustix::process::Signal;
 use std::fs;

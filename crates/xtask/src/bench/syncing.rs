@@ -13,7 +13,7 @@ use crate::failure::Outcome;
 use crate::node::Node;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
-use crate::{ports, wait};
+use crate::wait;
 use base::clock;
 use rustix::process::Signal;
 use std::fmt::Write;

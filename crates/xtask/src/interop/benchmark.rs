@@ -3,7 +3,7 @@
 use super::Stage;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
-use crate::{ports, run};
+use crate::run;
 use std::process::Command;
 
 /// Command lines that both are run with.

@@ -5,7 +5,7 @@ use crate::failure::{Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::process::Process;
 use crate::program::Program;
-use crate::{ports, wait};
+use crate::wait;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};

@@ -4,7 +4,6 @@
 use super::Stage;
 use crate::failure::{Failure, Outcome, ensure};
 use crate::node::Node;
-use crate::ports;
 use crate::program::Program;
 use crate::wait;
 use std::collections::BTreeSet;

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::setup::clients::{self, Client};
 use crate::shards::{self, LIMIT_MS, SHARDS, SLOTS};
 use crate::wire::Reading;
-use crate::{ports, run, wait};
+use crate::{run, wait};
 use base::clock;
 use std::path::Path;
 

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::process::Process;
 use crate::program::Program;
 use crate::wire::Reading;
-use crate::{ports, run, wait};
+use crate::{run, wait};
 use rustix::process::Signal;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -20,10 +20,8 @@ const MENDED_MS: u64 = 30_000;
 const TROUBLE_MS: u64 = 30_000;
 /// How long a cluster may take to serve.
 const READY_MS: u64 = 60_000;
-/// Nodes of a cluster, and where their buses begin: below the ports that the system gives to connections.
+/// Nodes of a cluster.
 const CLUSTER: u16 = 6;
-const BUSES_ABOVE: u16 = 10_000;
-const BUSES_BELOW: u16 = 32_000;
 
 /// All troubles, with our servers and sentinels.
 pub fn mends_redoubt(stage: &Stage) -> Outcome {
@@ -54,9 +52,7 @@ pub fn finds_nothing_wrong(stage: &Stage) -> Outcome {
         ensure(found.is_empty(), || format!("a healthy group: {found:?}"))?;
     }
     drop(group);
-    let buses_are_low = |port: &u16| port + CLUSTER + BUSES_ABOVE < BUSES_BELOW;
-    let port = std::iter::repeat_with(|| ports::free(CLUSTER)).flatten().find(buses_are_low);
-    let port = port.ok_or_else(|| Failure::new("no ports"))?;
+    let port = ports::free(CLUSTER)?;
     let mut command = stage.ours.command();
     command.args(["up", "--cluster", "--port", &port.to_string()]).current_dir(&stage.folder);
     let log = stage.folder.join("cluster.log");

@@ -4,7 +4,7 @@ use super::Stage;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
-use crate::{ports, wait};
+use crate::wait;
 use std::fs;
 
 /// How long a change may take to reach a replica.

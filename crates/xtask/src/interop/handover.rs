@@ -4,7 +4,7 @@ use super::Stage;
 use super::{compare, load};
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
-use crate::{ports, wait};
+use crate::wait;
 use base::random::Random;
 
 /// How long a role may take to move.

@@ -7,7 +7,7 @@ use crate::failure::{Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
 use crate::proxy::Proxy;
-use crate::{ports, wait};
+use crate::wait;
 use base::random::Random;
 
 /// Batches that a load must bring through before and after an event.

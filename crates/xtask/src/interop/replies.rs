@@ -11,7 +11,7 @@ use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::program::Program;
 use crate::wire::{Wire, shown};
-use crate::{ports, workspace};
+use crate::workspace;
 use resp::Value;
 use std::collections::VecDeque;
 use std::fs;

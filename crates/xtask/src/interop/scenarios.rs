@@ -6,7 +6,7 @@ use crate::failure::{During, Failure, Outcome, ensure};
 use crate::node::Node;
 use crate::proxy::Proxy;
 use crate::trio::{Options, Trio};
-use crate::{ports, run, wait};
+use crate::{run, wait};
 use std::fs;
 
 /// The password of the guide's commands.

@@ -7,7 +7,7 @@ use crate::papers::certify;
 use crate::process::Process;
 use crate::program::{Kind, Program};
 use crate::wire::{Reading, Wire};
-use crate::{ports, wait, workspace};
+use crate::{wait, workspace};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

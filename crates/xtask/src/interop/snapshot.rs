@@ -5,7 +5,6 @@ use super::compare;
 use super::load;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
-use crate::ports;
 use crate::program::Program;
 use crate::wire::{Reading, Wire};
 use base::random::Random;

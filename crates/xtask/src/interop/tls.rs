@@ -10,7 +10,7 @@ use crate::node::{self, Node};
 use crate::program::Program;
 use crate::setup::clients;
 use crate::wire::Wire;
-use crate::{papers, ports, process, wait};
+use crate::{papers, process, wait};
 use base::clock;
 use rustix::process::Signal;
 

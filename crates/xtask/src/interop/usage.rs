@@ -3,7 +3,6 @@
 use super::Stage;
 use crate::failure::{Outcome, ensure};
 use crate::node::Node;
-use crate::ports;
 use crate::program::Program;
 use crate::wire::Reading;
 use resp::Value;

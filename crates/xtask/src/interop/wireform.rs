@@ -4,7 +4,6 @@
 use super::Stage;
 use crate::failure::{During, Outcome, ensure};
 use crate::node::Node;
-use crate::ports;
 use crate::program::Program;
 use crate::wire::shown;
 use std::time::Duration;

@@ -7,7 +7,6 @@ use conf::Settings;
 use engine::Session;
 use engine::client::{Clients, Origin};
 use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
@@ -151,11 +150,9 @@ fn input_that_is_not_wanted_stays_in_the_socket() {
 #[test]
 fn an_address_is_free_once_its_listener_is_dropped() {
     let Ok(mut ring) = Ring::open() else { return };
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = Settings::default();
     settings.bind.set(vec![b"127.0.0.1".to_vec()].into());
-    settings.port.set(listener.local_addr().unwrap().port().into());
-    drop(listener);
+    settings.port.set(ports::free(1).unwrap().into());
     for _ in 0..2 {
         let listeners = Listeners::bind(&settings).unwrap();
         listeners.listen(&settings).unwrap();
