@@ -2,10 +2,11 @@
 
 macro_rules! redis8_settings {
     ($then:ident! { $($before:tt)* }) => { $then! { $($before)* "Redis 8" {
-        /// Sends a snapshot and what is written meanwhile over two connections. Ours needs one, so that this
-        /// changes nothing.
+        /// Redis's own way of a full synchronization over two connections. Ours is Valkey's, which
+        /// `dual-channel-replication-enabled` turns on, so that this changes nothing.
         repl_rdb_channel: Flag = Row::flag("repl-rdb-channel", false).hidden();
-        /// What a replica keeps of the second of them. There is none, so that this changes nothing.
+        /// How much of the stream a replica keeps while it copies over two connections; 0 is the hard limit of
+        /// `client-output-buffer-limit replica`.
         replica_full_sync_buffer_limit: Number =
             Row::bytes("replica-full-sync-buffer-limit", 0, 0, LONG).hidden();
         /// Requests of a connection that are looked at before they run. Ours adapts that by itself, so that this changes nothing.

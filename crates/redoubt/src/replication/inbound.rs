@@ -32,6 +32,9 @@ use stream::{Fed, Stream};
 const SLEEP_MS_MAX: Millis = Millis(1000);
 /// The longest sleep while the log is full.
 const FULL_SLEEP_MS: Millis = Millis(10);
+/// Reads for each piece that is applied of what was kept. With no more than one, a replica that applies more slowly than its
+/// primary writes would leave the stream in the primary's memory, although it has room itself.
+const READS_AHEAD_MAX: usize = 16;
 
 /// What the thread is told.
 pub(super) enum Message {
@@ -455,16 +458,29 @@ impl Inbound<'_> {
         let mut ready = wake::wait(Some(&self.shared.inbound.wake), &watches, timeout).into_iter();
         let main = has_main.then(|| ready.next()).flatten();
         let snapshot = has_snapshot.then(|| ready.next()).flatten();
-        if let Some(ready) = main {
-            self.serve_main(ready);
+        if let Some(ready) = main
+            && self.serve_main(ready)
+        {
+            self.read_ahead();
         }
         if let Some(ready) = snapshot {
             self.serve_snapshot(ready);
         }
     }
 
-    fn serve_main(&mut self, ready: Ready) {
-        let Some(connection) = &mut self.connection else { return };
+    /// Takes more of the stream while there is some, and room to keep it.
+    fn read_ahead(&mut self) {
+        for _ in 1..READS_AHEAD_MAX {
+            let has_room = self.machine.has_kept() && self.machine.wants_bytes();
+            if !has_room || !self.serve_main(Ready { readable: true, writable: false }) {
+                break;
+            }
+        }
+    }
+
+    /// True if bytes have come.
+    fn serve_main(&mut self, ready: Ready) -> bool {
+        let Some(connection) = &mut self.connection else { return false };
         let now = base::clock::monotonic();
         match connection.serve(ready) {
             Ok(Served { connected, bytes }) => {
@@ -474,10 +490,12 @@ impl Inbound<'_> {
                 }
                 if let Some(bytes) = bytes {
                     self.machine.handle_bytes(now, &bytes);
+                    return true;
                 }
             }
             Err(error) => self.machine.handle_closed(now, &base::reason(&error)),
         }
+        false
     }
 
     fn serve_snapshot(&mut self, ready: Ready) {

@@ -25,6 +25,11 @@ pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
     let announced = settings.replica_announce_port.get();
     let announced = u16::try_from(announced).ok().filter(|&port| port > 0);
     let text = |text: &conf::Text| Some(text.get().to_vec()).filter(|text| !text.is_empty());
+    let limits = [
+        settings.replica_full_sync_buffer_limit.get().unsigned_abs(),
+        settings.client_output_buffer_limit.get()[1].hard_bytes,
+    ];
+    let room = limits.into_iter().find(|&bytes| bytes > 0);
     ReplicaSettings {
         listening_port: announced.unwrap_or_else(|| settings.group_port()),
         announce_ip: Some(settings.replica_announce_ip.string()).filter(|ip| !ip.is_empty()),
@@ -32,10 +37,7 @@ pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
         password: text(&settings.masterauth),
         timeout: seconds(settings.repl_timeout.get()),
         dual_channel: settings.dual_channel_replication_enabled.get(),
-        kept_bytes_max: match settings.client_output_buffer_limit.get()[1].hard_bytes {
-            0 => usize::MAX,
-            hard => usize::try_from(hard).unwrap_or(usize::MAX),
-        },
+        kept_bytes_max: room.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX),
         identity: Some(node.identity()),
     }
 }

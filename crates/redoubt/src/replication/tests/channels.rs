@@ -8,6 +8,16 @@ fn two_channels() -> Settings {
     settings
 }
 
+/// Begins a full sync that lasts until `rdb-key-save-delay` is set back.
+fn copy_slowly(primary: &Server, replica: &Server) {
+    let mut client = primary.client();
+    for number in 0..1000 {
+        client.check(&format!("SET k{number} v"), "+OK\r\n");
+    }
+    primary.node.settings.rdb_key_save_delay.set(100_000);
+    replica.follow(Some(primary.port));
+}
+
 #[test]
 fn a_snapshot_comes_over_its_own_connection_while_writes_go_on() {
     let (primary, replicas) = (Server::start(two_channels()), [(); 2].map(|()| two_channels()));
@@ -35,13 +45,7 @@ fn a_snapshot_comes_over_its_own_connection_while_writes_go_on() {
 #[test]
 fn the_stream_waits_at_the_replica_and_not_at_the_primary() {
     let (primary, replica) = (Server::start(two_channels()), Server::start(two_channels()));
-    let mut client = primary.client();
-    for number in 0..1000 {
-        client.check(&format!("SET k{number} v"), "+OK\r\n");
-    }
-    // The snapshot takes as long as the test wants.
-    primary.node.settings.rdb_key_save_delay.set(20_000);
-    replica.follow(Some(primary.port));
+    copy_slowly(&primary, &replica);
     let kept = || replica.node.replication.state().link.kept_bytes.0;
     let value = "v".repeat(10_000);
     until("the stream waits at the replica", || {
@@ -54,6 +58,54 @@ fn the_stream_waits_at_the_replica_and_not_at_the_primary() {
     primary.node.settings.rdb_key_save_delay.set(0);
     check_equal(&primary, &replica);
     assert_eq!(kept(), 0);
+}
+
+#[test]
+fn a_replica_keeps_as_much_of_the_stream_as_it_is_told_and_the_primary_the_rest() {
+    const MB: usize = 1 << 20;
+    // Its own limit, its limit of a replica's output, and what comes of the two.
+    for (own, output, room) in [(0, MB, MB), (4 << 20, MB, 4 * MB), (1 << 20, 0, MB)] {
+        let with = two_channels();
+        with.replica_full_sync_buffer_limit.set(own);
+        let limit = ClassLimit { hard_bytes: output as u64, ..ClassLimit::default() };
+        with.client_output_buffer_limit.set(Arc::new([limit; 3]));
+        let (primary, replica) = (Server::start(two_channels()), Server::start(with));
+        copy_slowly(&primary, &replica);
+        let peak = || replica.node.replication.state().link.kept_bytes.1;
+        let write = format!("SET big {}", "v".repeat(10_000));
+        until("the replica's room is used, and the rest waits at the primary", || {
+            primary.client().run(&write);
+            peak() >= room && primary.node.log.memory() > 16 << 20
+        });
+        // The read that fills it is kept whole.
+        assert!(peak() < room + MB, "{} bytes are kept, with room for {room}", peak());
+        primary.node.settings.rdb_key_save_delay.set(0);
+        check_equal(&primary, &replica);
+        assert_eq!(primary.syncs().0, 1);
+    }
+}
+
+#[test]
+fn a_replica_that_catches_up_takes_the_stream_faster_than_it_applies_it() {
+    let with = two_channels();
+    with.replica_full_sync_buffer_limit.set(1 << 20);
+    let (primary, replica) = (Server::start(two_channels()), Server::start(with));
+    copy_slowly(&primary, &replica);
+    let peak = || replica.node.replication.state().link.kept_bytes.1;
+    // What takes long to apply comes first, and much behind it that has to wait at the primary.
+    until("the replica's room is used", || {
+        let mut client = primary.client();
+        (0..100).for_each(|_| drop(client.run("INCR n")));
+        peak() >= 1 << 20
+    });
+    let write = format!("SET big {}", "v".repeat(1 << 20));
+    (0..48).for_each(|_| primary.client().check(&write, "+OK\r\n"));
+    // Nobody tells the link, which reads its settings when the snapshot is loaded.
+    replica.node.settings.replica_full_sync_buffer_limit.set(1 << 30);
+    primary.node.settings.rdb_key_save_delay.set(0);
+    check_equal(&primary, &replica);
+    // With one read for each piece that is applied it would be 5 MB.
+    assert!(peak() > 10 << 20, "{} bytes were kept at most", peak());
 }
 
 #[test]
