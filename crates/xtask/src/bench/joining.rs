@@ -84,6 +84,8 @@ struct Join {
     taken: f64,
     /// Megabytes by which its memory grew at most.
     growth_mb: f64,
+    /// Megabytes of the stream that waited at the replica at most. Once its room is used, the rest waits at the primary.
+    kept_mb: f64,
 }
 
 /// A join, and the writes a second that it is set against.
@@ -93,7 +95,7 @@ struct Round {
     join: Join,
 }
 
-/// Measures the cases whose names contain `only`; the table, and the bars.
+/// Measures the case named `only`, or else those whose names contain that; the table, and the bars.
 ///
 /// # Errors
 /// When a server does not start, or a replica does not follow.
@@ -101,17 +103,24 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
     let Measuring { words, plan, only, .. } = with;
     let mut text = format!(
         "Machine: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {CONNECTIONS} connections; medians.\n\n\
-         | replica | in one pass | join, s | maximum, k/s | offered, % | taken, %: median, least | most memory added, MB |\n\
-         |---|---|---|---|---|---|---|\n",
+         | replica | in one pass | join, s | maximum, k/s | offered, % | taken, %: median, least | most memory added, MB | most kept at the replica, MB |\n\
+         |---|---|---|---|---|---|---|---|\n",
         machine(),
         words.join(" "),
         plan.keys,
     );
-    for case in CASES.iter().filter(|case| case.name.contains(only.as_str())) {
+    let named = CASES.iter().position(|case| case.name == only.as_str());
+    let cases = named.map_or(&CASES[..], |at| &CASES[at..=at]);
+    for case in cases.iter().filter(|case| case.name.contains(only.as_str())) {
         let count = plan.rounds.div_ceil(case.scale);
         let rounds = (1..=count).map(|number| {
-            eprintln!("{}: round {number} of {count}", case.name);
-            round(with, case)
+            round(with, case).inspect(|Round { join, .. }| {
+                let Join { seconds, growth_mb, kept_mb, .. } = join;
+                eprintln!(
+                    "{}: round {number} of {count}: {seconds:.1} s, {growth_mb:.0} MB added, {kept_mb:.0} MB kept",
+                    case.name
+                );
+            })
         });
         let rounds = rounds.collect::<Outcome<Vec<Round>>>()?;
         let _ = writeln!(text, "| {} | {} |", case.name, sum_up(case, &rounds, verdicts));
@@ -124,7 +133,8 @@ fn sum_up(case: &Case, rounds: &[Round], verdicts: &mut Verdicts) -> String {
     let all = |figure: fn(&Round) -> f64| rounds.iter().map(figure).collect::<Vec<f64>>();
     let at_once = rounds.iter().filter(|round| round.join.full_syncs == 1).count();
     let passes = format!("{at_once} of {}", rounds.len());
-    let growth_mb = all(|round| round.join.growth_mb).into_iter().fold(0.0, f64::max);
+    let most = |figure| all(figure).into_iter().fold(0.0, f64::max);
+    let growth_mb = most(|round| round.join.growth_mb);
     let shortfall = median(&all(|round| 1.0 - round.join.taken / round.offered));
     let name = format!("joining: {}", case.name);
     let is_one_pass = ensure(at_once == rounds.len(), || passes.clone());
@@ -133,12 +143,13 @@ fn sum_up(case: &Case, rounds: &[Round], verdicts: &mut Verdicts) -> String {
     judge(verdicts, &format!("{name}: the part of the offer not taken"), shortfall, SHORTFALL_BAR);
     let taken = all(|round| 100.0 * round.join.taken / round.maximum);
     format!(
-        "{passes} | {:.2} | {:.0} | {:.0} | {:.0}, {:.0} | {growth_mb:.0}",
+        "{passes} | {:.2} | {:.0} | {:.0} | {:.0}, {:.0} | {growth_mb:.0} | {:.0}",
         median(&all(|round| round.join.seconds)),
         median(&all(|round| round.maximum / 1000.0)),
         median(&all(|round| 100.0 * round.offered / round.maximum)),
         median(&taken),
         taken.iter().copied().fold(f64::INFINITY, f64::min),
+        most(|round| round.join.kept_mb),
     )
 }
 
@@ -208,6 +219,9 @@ fn join(primary: &Node, replica: &Node) -> Outcome<Join> {
         seconds,
         taken: float(written) / seconds,
         growth_mb: float(most - memory_before) / 1e6,
+        // Stock keeps none, and has no such field.
+        kept_mb: number(&mut here, "replication", "replicas_repl_buffer_peak").map_or(0.0, float)
+            / 1e6,
     })
 }
 
