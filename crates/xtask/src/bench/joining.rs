@@ -62,7 +62,13 @@ const PLAIN: Case = Case {
     settings: &[],
 };
 
-const CASES: [Case; 5] = [
+const OF_STOCK: Case =
+    Case { name: "stock, P16", replica: STOCK, pipeline: 16, offer: Offer::Pace(200_000), ..PLAIN };
+
+const BACKLOG_ON_DISK: &[&str] =
+    &["repl-backlog-disk-size 8gb", "client-output-buffer-limit replica 128mb 0 0"];
+
+const CASES: [Case; 7] = [
     PLAIN,
     Case { name: "redoubt, P16", pipeline: 16, ..PLAIN },
     Case { name: "redoubt, P128", pipeline: 128, ..PLAIN },
@@ -70,10 +76,13 @@ const CASES: [Case; 5] = [
         name: "redoubt, P128, ten times the keys, backlog on disk",
         pipeline: 128,
         scale: 10,
-        settings: &["repl-backlog-disk-size 8gb", "client-output-buffer-limit replica 128mb 0 0"],
+        settings: BACKLOG_ON_DISK,
         ..PLAIN
     },
-    Case { name: "stock, P16", replica: STOCK, pipeline: 16, offer: Offer::Pace(200_000), ..PLAIN },
+    OF_STOCK,
+    // The same writes cost the generator less, which leaves the replica more of their cpu.
+    Case { name: "stock, P128", pipeline: 128, ..OF_STOCK },
+    Case { name: "stock, P16, backlog on disk", settings: BACKLOG_ON_DISK, ..OF_STOCK },
 ];
 
 /// What was measured of one join.
