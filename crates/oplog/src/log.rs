@@ -408,6 +408,12 @@ impl Log {
         self.state.lock()
     }
 
+    /// A reader has left a segment behind.
+    pub(crate) fn free_unneeded(&self) {
+        let mut state = self.state.lock();
+        state.free(self.watermark.end());
+    }
+
     pub(crate) fn forget_reader(&self, position: &Arc<Cursor>) {
         let mut state = self.state.lock();
         state.readers.retain(|other| !Arc::ptr_eq(other, position));
@@ -464,13 +470,18 @@ impl State {
         self.segments.drop_spare();
     }
 
-    /// Frees what neither the backlog nor a reader within its limit needs.
+    /// Notes whether a pinned reader lacks too much, and frees what nobody needs.
     fn trim(&mut self, end: u64) {
         let pinned = self.readers.iter().filter(|reader| reader.is_pinned);
         let read_until = pinned.map(|reader| reader.at.load(Ordering::Acquire)).min();
         self.detours.trim(read_until.unwrap_or(u64::MAX));
         let lacking = read_until.map_or(0, |at| end.saturating_sub(at)) + self.detours.bytes();
         self.is_full = lacking > self.pinned_bytes_max;
+        self.free(end);
+    }
+
+    /// Frees what neither the backlog nor a reader within its limit needs.
+    fn free(&mut self, end: u64) {
         if !self.keeps() {
             self.segments.clear(end);
             return;

@@ -123,9 +123,12 @@ impl Reader {
             copy(held, max, out)
         };
         let position = position + copied as u64;
-        // What was read to its end is the log's to free.
-        self.segment.take_if(|segment| segment.from(position).is_empty());
         self.position.at.store(position, Ordering::Release);
+        // What was read to its end is the log's to free, which writers may not come to for long.
+        if self.segment.as_ref().is_some_and(|segment| segment.from(position).is_empty()) {
+            self.segment = None;
+            self.log.free_unneeded();
+        }
         Ok(copied)
     }
 

@@ -36,6 +36,20 @@ fn what_a_slow_reader_needed_is_given_back_when_it_goes() {
 }
 
 #[test]
+fn what_a_slow_reader_has_read_is_given_back_though_nothing_is_written() {
+    for is_pinned in [false, true] {
+        let log = Log::new(Offset(0));
+        log.retain(1);
+        let reader = if is_pinned { log.pinned_reader(Offset(0)) } else { log.reader(Offset(0)) };
+        let mut reader = reader.unwrap();
+        set(&log, 0, &vec![b'x'; 10 * SEGMENT_BYTES]);
+        read_all(&mut reader);
+        // The tail, and the segment that is kept for the next one.
+        assert!(log.memory() <= 2 * SEGMENT_BYTES, "{} bytes, {is_pinned}", log.memory());
+    }
+}
+
+#[test]
 fn selects_when_the_database_changes() {
     let log = Log::new(Offset(0));
     let mut reader = log.reader(Offset(0)).unwrap();
