@@ -7,13 +7,16 @@
 pub mod memory;
 
 use crate::Millis;
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, fadvise, statfs};
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::SystemTime;
+
+/// The numbers by which statfs(2) tells tmpfs and ramfs.
+const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// A file that is written from its end on.
 pub trait DiskFile: Write + Debug + Send {
@@ -80,6 +83,12 @@ pub trait Disk: Debug + Send + Sync {
     /// # Errors
     /// Those of the system.
     fn scratch(&self, directory: &Path) -> io::Result<Box<dyn Scratch>>;
+
+    /// How many bytes files in `directory` can still take; none if they would be held in memory.
+    ///
+    /// # Errors
+    /// Those of the system.
+    fn free_bytes(&self, directory: &Path) -> io::Result<u64>;
 
     /// What is known of the file at `path`.
     ///
@@ -159,6 +168,13 @@ impl Disk for SystemDisk {
         Ok(Box::new(tempfile::tempfile_in(directory)?))
     }
 
+    fn free_bytes(&self, directory: &Path) -> io::Result<u64> {
+        let system = statfs(directory)?;
+        let is_memory = u32::try_from(system.f_type).is_ok_and(|kind| IN_MEMORY.contains(&kind));
+        let block_bytes = u64::try_from(system.f_frsize).unwrap_or(0);
+        Ok(if is_memory { 0 } else { system.f_bavail.saturating_mul(block_bytes) })
+    }
+
     fn look(&self, path: &Path) -> io::Result<Facts> {
         let facts = fs::metadata(path)?;
         let since_1970 =
@@ -204,5 +220,16 @@ impl Disk for SystemDisk {
         // The directory of a bare file name is the working directory.
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
         File::open(path)?.sync_all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_no_room_for_files() {
+        assert_eq!(SystemDisk.free_bytes(Path::new("/dev/shm")).unwrap(), 0);
+        assert!(SystemDisk.free_bytes(Path::new("/no/such/folder")).is_err());
     }
 }

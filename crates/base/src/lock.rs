@@ -32,6 +32,8 @@ pub enum Rank {
     Replicas,
     /// Role, primary address and replica list of the node.
     Replication,
+    /// A file that holds an older part of the stream.
+    BacklogFile,
     /// Which files hold the older part of the stream.
     DiskBacklog,
     /// The ordered log.

@@ -423,6 +423,12 @@ impl Disk for MemoryDisk {
         Ok(Box::new(MemoryScratch { state: Arc::clone(&self.state), bytes: Cursor::default() }))
     }
 
+    fn free_bytes(&self, _directory: &Path) -> io::Result<u64> {
+        let mut state = self.state.lock();
+        state.call()?;
+        Ok(if state.fault == Some(Fault::Full) { 0 } else { u64::MAX })
+    }
+
     fn look(&self, path: &Path) -> io::Result<Facts> {
         let mut state = self.state.lock();
         state.call()?;

@@ -39,6 +39,8 @@ macro_rules! replication_settings {
         /// How much of the stream is kept on disk behind that, for replicas that lack more; 0 is none.
         repl_backlog_disk_size: Number =
             Row::bytes("repl-backlog-disk-size", 0, 0, LONG).hidden();
+        /// How much of the stream may wait on disk for a connected replica that lacks much; 0 is none.
+        repl_spill_size: Number = Row::bytes("repl-spill-size", 8192 * MB, 0, LONG).hidden();
         /// Lets writes wait for a replica that reads them too slowly, before it exceeds its output limit.
         repl_throttle_writes: Flag = Row::flag("repl-throttle-writes", false).hidden();
         /// How long the backlog is kept without replicas; 0 keeps it.

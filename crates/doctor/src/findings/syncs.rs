@@ -57,7 +57,7 @@ pub(super) fn storm(seen: &Seen, findings: &mut Vec<Finding>) {
 pub(super) fn endless(seen: &Seen, findings: &mut Vec<Finding>) {
     let could_use_a_disk = |server: &&Server| {
         !server.text("redoubt_version").is_empty()
-            && server.text("repl_backlog_disk_bytes").is_empty()
+            && server.text("repl_backlog_disk_size").is_empty()
     };
     for primary in seen.servers.iter().filter(could_use_a_disk) {
         let dropped = primary.number("client_output_buffer_limit_disconnections");
@@ -172,7 +172,9 @@ mod tests {
             (("sync_full:3", "sync_full:2"), 0, None),
             (("disconnections:2", "disconnections:1"), 0, None),
             (("redoubt_version", "redis_version"), 0, None),
-            (("used_memory", "repl_backlog_disk_bytes"), 0, None),
+            (("used_memory", "repl_backlog_disk_size"), 0, None),
+            // What it spills by itself is not enough, then.
+            (("used_memory", "repl_backlog_disk_bytes"), 0, Some(1 << 30)),
         ] {
             let mut server = primary(1, &looping.replacen(change.0, change.1, 1), &[]);
             server.write_rate = rate;

@@ -234,6 +234,10 @@ mod tests {
             panic!("a bug");
         }
 
+        fn free_bytes(&self, _: &Path) -> io::Result<u64> {
+            panic!("a bug");
+        }
+
         fn look(&self, _: &Path) -> io::Result<Facts> {
             panic!("a bug");
         }

@@ -136,9 +136,9 @@ impl Primary {
         self.counts = SyncCounts::default();
     }
 
-    /// How many replicas are online and acknowledged within `max_lag`: `min-replicas-to-write`.
-    pub fn good_replicas(&self, now: Millis, max_lag: Millis) -> usize {
-        self.online().filter(|(_, acked_at)| now.since(*acked_at) <= max_lag).count()
+    /// How many replicas are online and acknowledged `least` or more within `max_lag`: `min-replicas-to-write`.
+    pub fn good_replicas(&self, now: Millis, max_lag: Millis, least: Offset) -> usize {
+        self.online().filter(|(acked, at)| *acked >= least && now.since(*at) <= max_lag).count()
     }
 
     /// How many replicas hold the log up to `offset`: what WAIT answers.

@@ -52,8 +52,9 @@ fn counts_acknowledgements() {
         ack(&mut primary, 2600, 1, told);
         assert_eq!(acked(&primary), [None, Some(1000), Some(300), Some(200), None], "{told}");
     }
-    assert_eq!(primary.good_replicas(Millis(3600), Millis(1000)), 1);
-    assert_eq!(primary.good_replicas(Millis(3601), Millis(1000)), 0);
+    for (now, least, good) in [(3600, 0, 1), (3601, 0, 0), (3600, 1000, 1), (3600, 1001, 0)] {
+        assert_eq!(primary.good_replicas(Millis(now), Millis(1000), Offset(least)), good);
+    }
     ack(&mut primary, 3600, 9, "10");
     assert_eq!(primary.replica_count(), 3);
     primary.handle_closed(Millis(3600), ReplicaId(1));

@@ -1,8 +1,8 @@
-//! The stream from before what the log holds in memory, for replicas that were away for long, or lack more than memory
-//! may hold for them (`repl-backlog-disk-size`).
+//! The stream from before what the log holds in memory: always, for replicas that were away for long
+//! (`repl-backlog-disk-size`), or for as long as a connected one lacks much ([`super::spill`]).
 //!
 //! A thread reads the log as a replica does, and appends it to files without names in the data directory. The oldest file
-//! goes when there are more bytes than the setting allows. A replica that continues from there is sent the files, and
+//! goes when neither purpose has room for it. A replica that continues from there is sent the files, and
 //! goes on in the log as soon as that holds what it lacks ([`super::outbound`]).
 //!
 //! If the disk refuses a write, the files are given up and the backlog is what memory holds; after a minute it is tried
@@ -11,16 +11,17 @@
 //! Invariant: the files hold one part of the stream without a gap, and the log holds what follows, since its reader is
 //! here. While a piece is on its way from one to the other neither has it, for an instant.
 
+use super::{settings, spill};
 use base::disk::Scratch;
-use base::lock::{Mutex, Rank};
+use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset};
 use engine::Node;
 use oplog::{ReadError, Reader};
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ const PIECE_BYTES: usize = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(50);
 /// The pause after the disk has refused a write.
 const RETRY_PERIOD: Millis = Millis(60_000);
+/// In place of an offset: no replica needs the files.
+const NOBODY: u64 = u64::MAX;
 
 /// A part of the stream in a file.
 struct Part {
@@ -51,6 +54,23 @@ struct State {
     parts: VecDeque<Part>,
     /// The log's history that they belong to.
     generation: u64,
+    /// They may hold more for a connected replica than memory may.
+    has_room: bool,
+}
+
+impl State {
+    fn bytes(&self) -> u64 {
+        self.parts.iter().map(|part| part.bytes).sum()
+    }
+}
+
+/// How many bytes the files may have.
+#[derive(Clone, Copy)]
+struct Room {
+    /// For replicas that may come back.
+    backlog: u64,
+    /// While connected ones need the oldest.
+    spill: u64,
 }
 
 type File = Mutex<Box<dyn Scratch>>;
@@ -71,6 +91,9 @@ fn append_to(file: &File, bytes: &[u8]) -> io::Result<()> {
 pub(super) struct DiskBacklog {
     node: Arc<Node>,
     state: Mutex<State>,
+    /// From where on connected replicas need the files, or [`NOBODY`]. A file is given up with the state locked and this read
+    /// under that lock: who sets this and then finds the file can rely on it.
+    needed_from: AtomicU64,
     runs: AtomicBool,
     stopping: AtomicBool,
 }
@@ -79,7 +102,7 @@ impl DiskBacklog {
     pub(super) fn new(node: Arc<Node>) -> DiskBacklog {
         let state = Mutex::new(Rank::DiskBacklog, State::default());
         let (runs, stopping) = (AtomicBool::new(false), AtomicBool::new(false));
-        DiskBacklog { node, state, runs, stopping }
+        DiskBacklog { node, state, needed_from: AtomicU64::new(NOBODY), runs, stopping }
     }
 
     /// The first offset that is on disk, if a replica may continue from there.
@@ -123,24 +146,50 @@ impl DiskBacklog {
         })
     }
 
+    /// Whether a replica that is left to the files can lack more there than it may in memory.
+    pub(super) fn has_room(&self) -> bool {
+        self.state.lock().has_room
+    }
+
+    /// Says from where on connected replicas need the stream on disk, if any does. One load if that is not news.
+    pub(super) fn keep_from(self: &Arc<DiskBacklog>, from: Option<Offset>) {
+        let from = from.map_or(NOBODY, |from| from.0);
+        if self.needed_from.load(Ordering::Relaxed) != from
+            && self.needed_from.swap(from, Ordering::SeqCst) == NOBODY
+        {
+            self.start();
+        }
+    }
+
+    fn needed_from(&self) -> Option<Offset> {
+        Some(self.needed_from.load(Ordering::SeqCst)).filter(|&from| from != NOBODY).map(Offset)
+    }
+
+    fn backlog_bytes(&self) -> u64 {
+        self.node.settings.repl_backlog_disk_size.get().unsigned_abs()
+    }
+
+    fn is_wanted(&self) -> bool {
+        let spills = self.needed_from().is_some() && settings::spill_bytes(&self.node) > 0;
+        (spills || self.backlog_bytes() > 0) && !self.stopping.load(Ordering::Acquire)
+    }
+
     /// Starts the thread that fills it, if it is wanted and there is none.
     pub(super) fn start(self: &Arc<DiskBacklog>) {
-        let is_wanted = self.node.settings.repl_backlog_disk_size.get() > 0;
-        let is_stopping = self.stopping.load(Ordering::Acquire);
-        if !is_wanted || is_stopping || self.runs.swap(true, Ordering::AcqRel) {
+        if !self.is_wanted() || self.runs.swap(true, Ordering::SeqCst) {
             return;
         }
         let here = Arc::clone(self);
         let spawned = thread::Builder::new().name("repl-backlog".into()).spawn(move || {
+            here.node.place_saver(&here.node.settings.bgsave_cpulist);
             here.run();
-            here.clear();
-            here.runs.store(false, Ordering::Release);
+            here.runs.store(false, Ordering::SeqCst);
             // It may have been wanted again before that was said.
             here.start();
         });
         if let Err(error) = spawned {
             tracing::error!("cannot start the thread that keeps the backlog on disk: {error}");
-            self.runs.store(false, Ordering::Release);
+            self.runs.store(false, Ordering::SeqCst);
         }
     }
 
@@ -153,13 +202,14 @@ impl DiskBacklog {
     fn run(&self) {
         let (mut reader, mut piece) = (None, Vec::new());
         let mut not_before = Millis(0);
-        while !self.stopping.load(Ordering::Acquire) {
-            let bytes_max = self.node.settings.repl_backlog_disk_size.get().unsigned_abs();
-            if bytes_max == 0 {
-                return;
+        loop {
+            let state = self.state.lock();
+            if !self.is_wanted() {
+                return self.clear(state);
             }
-            let moved = self.step(&mut reader, &mut piece, bytes_max, not_before);
-            match moved {
+            drop(state);
+            let may_try = base::clock::monotonic() >= not_before;
+            match if may_try { self.step(&mut reader, &mut piece) } else { Ok(false) } {
                 Ok(true) => {}
                 Ok(false) => thread::sleep(PAUSE),
                 Err(error) => {
@@ -170,7 +220,7 @@ impl DiskBacklog {
                         RETRY_PERIOD.0 / 1000
                     );
                     reader = None;
-                    self.clear();
+                    self.clear(self.state.lock());
                     not_before = base::clock::monotonic() + RETRY_PERIOD;
                 }
             }
@@ -178,33 +228,25 @@ impl DiskBacklog {
     }
 
     /// Moves a piece; false if there is nothing to be moved.
-    fn step(
-        &self,
-        reader: &mut Option<Reader>,
-        piece: &mut Vec<u8>,
-        bytes_max: u64,
-        not_before: Millis,
-    ) -> io::Result<bool> {
+    fn step(&self, reader: &mut Option<Reader>, piece: &mut Vec<u8>) -> io::Result<bool> {
         let Some(window) = self.node.log.backlog() else {
             // Nobody follows this node, nor has for long.
             if reader.take().is_some() {
-                self.clear();
+                self.clear(self.state.lock());
             }
             return Ok(false);
         };
-        if base::clock::monotonic() < not_before {
-            return Ok(false);
-        }
         let Some(present) = reader else {
-            self.clear();
-            *reader = self.node.log.reader(window.first).ok();
+            self.clear(self.state.lock());
+            let needed = self.needed_from().filter(|_| self.backlog_bytes() == 0);
+            *reader = self.node.log.reader(window.first.max(needed.unwrap_or_default())).ok();
             return Ok(reader.is_some());
         };
         let at = present.position();
         piece.clear();
         match present.read(PIECE_BYTES, piece) {
             Ok(0) => Ok(false),
-            Ok(_) => self.append(at, piece, bytes_max).map(|()| true),
+            Ok(_) => self.append(at, piece).map(|()| true),
             Err(error) => {
                 if error == ReadError::Lagged {
                     tracing::warn!(
@@ -217,18 +259,33 @@ impl DiskBacklog {
         }
     }
 
-    fn append(&self, at: Offset, piece: &[u8], bytes_max: u64) -> io::Result<()> {
+    /// What the settings allow, and the disk.
+    fn room(&self, folder: &Path) -> io::Result<Room> {
+        let (backlog, size) = (self.backlog_bytes(), settings::spill_bytes(&self.node));
+        // The oldest file goes whole.
+        let least = settings::limits(&self.node).0.saturating_add(FILE_BYTES_MAX);
+        let held = self.state.lock().bytes();
+        let spill = spill::room(size, least, held, self.node.disk.free_bytes(folder)?);
+        if backlog == 0 && spill == 0 {
+            return Err(io::Error::other(
+                "`dir` or repl-spill-size has no more room for a replica's stream than memory has",
+            ));
+        }
+        Ok(Room { backlog, spill })
+    }
+
+    fn append(&self, at: Offset, piece: &[u8]) -> io::Result<()> {
+        let folder = PathBuf::from(self.node.settings.dir.string());
+        let room = self.room(&folder)?;
         let file = {
             let state = self.state.lock();
             let last = state.parts.back().filter(|part| part.bytes < FILE_BYTES_MAX);
             last.map(|part| Arc::clone(&part.file))
         };
         let is_new = file.is_none();
-        let file = if let Some(file) = file {
-            file
-        } else {
-            let folder = PathBuf::from(self.node.settings.dir.string());
-            Arc::new(Mutex::new(Rank::Leaf, self.node.disk.scratch(&folder)?))
+        let file = match file {
+            Some(file) => file,
+            None => Arc::new(Mutex::new(Rank::BacklogFile, self.node.disk.scratch(&folder)?)),
         };
         append_to(&file, piece)?;
         let mut state = self.state.lock();
@@ -238,17 +295,34 @@ impl DiskBacklog {
         if let Some(last) = state.parts.back_mut() {
             last.bytes += piece.len() as u64;
         }
-        let bytes = |state: &State| state.parts.iter().map(|part| part.bytes).sum::<u64>();
-        while state.parts.len() > 1 && bytes(&state) > bytes_max {
-            state.parts.pop_front();
-        }
-        self.node.replication.set_disk_backlog_bytes(bytes(&state));
+        self.trim(state, room);
         Ok(())
     }
 
-    fn clear(&self) {
-        let generation = self.node.log.generation();
-        *self.state.lock() = State { parts: VecDeque::new(), generation };
+    /// Gives up the oldest files that there is no room for.
+    fn trim(&self, mut state: MutexGuard<'_, State>, room: Room) {
+        let needed_from = self.needed_from();
+        let bytes_max = |oldest: &Part| {
+            let is_needed = needed_from.is_some_and(|from| from < oldest.end());
+            if is_needed { room.backlog.max(room.spill) } else { room.backlog }
+        };
+        let mut given_up = Vec::new();
+        while state.parts.len() > 1
+            && state.parts.front().is_some_and(|oldest| state.bytes() > bytes_max(oldest))
+        {
+            given_up.push(state.parts.pop_front());
+        }
+        state.has_room = room.spill > 0;
+        self.node.replication.set_disk_backlog_bytes(state.bytes());
+        // Closing a file takes long, and the replicas thread must not wait for that.
+        drop(state);
+    }
+
+    /// Gives up all files.
+    fn clear(&self, mut state: MutexGuard<'_, State>) {
+        let empty = State { generation: self.node.log.generation(), ..State::default() };
+        let _given_up = std::mem::replace(&mut *state, empty);
         self.node.replication.set_disk_backlog_bytes(0);
+        drop(state);
     }
 }

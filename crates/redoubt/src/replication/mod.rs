@@ -21,6 +21,7 @@ mod disk_backlog;
 mod inbound;
 mod outbound;
 mod settings;
+mod spill;
 mod sums;
 #[cfg(test)]
 mod tests;

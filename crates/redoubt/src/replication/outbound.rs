@@ -5,7 +5,7 @@
 //! actions, moves the log to the sockets, publishes what is known of the replicas, and waits for sockets
 //! or for whoever wakes it: with a message, or because there is more to hand over than a loop does.
 //! Sockets never block; what a replica has not taken stays in the log and counts against its output
-//! limit.
+//! limit, or goes to disk (`spill`).
 //!
 //! While a snapshot is sent, the thread that sends it writes to the replica's socket and this one does
 //! not (`lent`), but goes on reading from it.
@@ -33,7 +33,7 @@ use heir::Heir;
 use keyspace::Seat;
 use link::ReplicaLink;
 pub(super) use links::Replicas;
-use links::{Links, Pumped, limits};
+use links::{Links, Pumped};
 use oplog::{Batch, Framing};
 use pace::Throttle;
 use psync::Primary;
@@ -238,7 +238,7 @@ impl<'n> Outbound<'n> {
         self.machine.set_settings(settings::of_primary(self.node));
         let backlog = settings::backlog_bytes(self.node);
         self.node.log.resize(backlog);
-        let (hard, _) = limits(self.node);
+        let (hard, _) = settings::limits(self.node);
         self.node.log.set_reader_lag_bytes_max(hard.saturating_add(LAG_MARGIN_BYTES));
         self.shared.disk_backlog.start();
     }

@@ -1,7 +1,7 @@
 //! What redis.conf says, in the words of the machines.
 
 use base::Millis;
-use conf::Settings;
+use conf::{ClassLimit, Settings};
 use engine::Node;
 use psync::primary::{MAIN_WAIT_MAX, PrimarySettings};
 use psync::replica::ReplicaSettings;
@@ -17,6 +17,21 @@ fn seconds(value: i64) -> Millis {
 /// How much of the stream is kept for replicas that come back.
 pub(super) fn backlog_bytes(node: &Node) -> u64 {
     node.settings.repl_backlog_size.get().unsigned_abs()
+}
+
+/// The output limits of replicas. The hard one, in bytes, is never below the backlog, as in stock.
+pub(super) fn limits(node: &Node) -> (u64, ClassLimit) {
+    let limits = node.settings.client_output_buffer_limit.get()[1];
+    let hard = match limits.hard_bytes {
+        0 => u64::MAX,
+        hard => hard.max(backlog_bytes(node)),
+    };
+    (hard, limits)
+}
+
+/// How much of the stream may wait on disk for replicas that lack it.
+pub(super) fn spill_bytes(node: &Node) -> u64 {
+    node.settings.repl_spill_size.get().unsigned_abs()
 }
 
 /// For the machine that follows a primary.

@@ -2,6 +2,7 @@
 
 mod channels;
 mod shared;
+mod spills;
 mod still;
 mod streams;
 mod ways_in;
@@ -9,6 +10,7 @@ mod writable;
 
 use super::Handle;
 use crate::identity::Identity;
+use base::disk::{Disk, SystemDisk};
 use base::random::Random;
 use base::{HostPort, Millis, Offset};
 use conf::{ClassLimit, Settings};
@@ -78,6 +80,10 @@ fn settings() -> Settings {
 
 impl Server {
     fn start(settings: Settings) -> Server {
+        Server::start_on(settings, Arc::new(SystemDisk))
+    }
+
+    fn start_on(settings: Settings, disk: Arc<dyn Disk>) -> Server {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let port = ports::free(1).unwrap();
         settings.port.set(i64::from(port));
@@ -90,7 +96,8 @@ impl Server {
         let net::Loops { loops, mailboxes, handles } = net::make_loops(2, listeners).unwrap();
         let identity = Identity::load_or_create(&dir, i64::from(port)).unwrap();
         let all = commands::all();
-        let node = Node::new(Arc::new(settings), None, &all, &[], 2, Some(identity.node));
+        let mut node = Node::new(Arc::new(settings), None, &all, &[], 2, Some(identity.node));
+        node.disk = disk;
         let node = Arc::new(node);
         node.set_mailboxes(mailboxes);
         let handle = Arc::new(OnceLock::new());

@@ -93,10 +93,15 @@ pub(super) const FIELDS: &[Field] = &[
     Always("repl_backlog_histlen", |facts| {
         facts.node.log.backlog().map_or(0, |window| window.end - window.first).to_string()
     }),
-    // Of ours: what a replica can continue from that has been away for long.
+    // Of ours: what is on disk for replicas that are away, or lack much.
+    When("repl_backlog_disk_size", |facts| {
+        let size = facts.node.settings.repl_backlog_disk_size.get();
+        (size > 0).then(|| size.to_string())
+    }),
     When("repl_backlog_disk_bytes", |facts| {
-        let is_kept = facts.node.settings.repl_backlog_disk_size.get() > 0;
-        is_kept.then(|| facts.node.replication.disk_backlog_bytes().to_string())
+        let bytes = facts.node.replication.disk_backlog_bytes();
+        (bytes > 0 || facts.node.settings.repl_backlog_disk_size.get() > 0)
+            .then(|| bytes.to_string())
     }),
 ];
 

@@ -1,7 +1,8 @@
 //! What the node is told of its replicas: for INFO, for whoever waits for them, for writes that need them.
 
 use super::{Outbound, SLEEP_MAX};
-use base::Millis;
+use crate::replication::settings;
+use base::{Millis, Offset};
 use engine::replication::ReplicaRow;
 use psync::primary::ReplicaState;
 use std::sync::atomic::Ordering;
@@ -45,7 +46,9 @@ impl Outbound<'_> {
             offsets.sort_unstable_by(|a, b| b.cmp(a));
         }
         let max_lag = self.node.settings.min_replicas_max_lag.get().unsigned_abs() * 1000;
-        let good = self.machine.good_replicas(now, Millis(max_lag) + LAG_STEP);
+        // Stock would have dropped one that lacks more, and whoever counts replicas relies on that.
+        let least = Offset(end.0.saturating_sub(settings::limits(self.node).0));
+        let good = self.machine.good_replicas(now, Millis(max_lag) + LAG_STEP, least);
         let heard = acked != self.acked || durable != self.durable;
         self.acked.clone_from(&acked);
         self.durable.clone_from(&durable);

@@ -150,6 +150,16 @@ impl ReplicaLink {
         self.stream.as_ref().or(self.held.as_ref())
     }
 
+    /// The next offset that it is to be sent.
+    pub(super) fn position(&self) -> Option<Offset> {
+        self.source().map(Source::position)
+    }
+
+    /// Whether what it lacks is left to the backlog on disk.
+    pub(super) fn is_on_disk(&self) -> bool {
+        matches!(self.source(), Some(Source::Disk { .. }))
+    }
+
     /// Leaves what it lacks to the backlog on disk. False if that does not hold it.
     pub(super) fn leave_memory(&mut self, log: &Arc<Log>, disk: &Arc<DiskBacklog>) -> bool {
         let source = self.stream.as_mut().or(self.held.as_mut());

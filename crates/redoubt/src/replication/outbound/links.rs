@@ -9,10 +9,10 @@
 
 use super::link::ReplicaLink;
 use crate::replication::disk_backlog::DiskBacklog;
-use crate::replication::{Shared, settings};
+use crate::replication::settings::{limits, spill_bytes};
+use crate::replication::{Shared, spill};
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset};
-use conf::ClassLimit;
 use engine::Node;
 use engine::barrier::Watermark;
 use oplog::ReadError;
@@ -106,6 +106,7 @@ impl Replicas {
         if node.replication.state().history != links.told {
             return Pumped::HistoryChanged;
         }
+        links.spill(node, now);
         links.send(node, now, &mut ended);
         links.publish(node, &ended);
         Pumped::Sent(ended)
@@ -154,6 +155,26 @@ impl Links {
         self.by_client.iter_mut().filter_map(failed).collect()
     }
 
+    /// Has the disk hold the stream of those who lack much, unless writes wait for them.
+    fn spill(&mut self, node: &Node, now: Millis) {
+        let (hard, limits) = limits(node);
+        let begins_at = spill::begins_at(spill_bytes(node), hard, &limits).unwrap_or(u64::MAX);
+        let throttles = node.settings.repl_throttle_writes.get();
+        let lacks_much =
+            |link: &mut ReplicaLink| link.behind() > begins_at && !(throttles && link.goes_on(now));
+        let is_needed =
+            self.by_client.values_mut().any(|link| link.is_on_disk() || lacks_much(link));
+        if !is_needed {
+            return self.disk.keep_from(None);
+        }
+        self.disk.keep_from(self.by_client.values().filter_map(ReplicaLink::position).min());
+        for link in self.by_client.values_mut() {
+            if lacks_much(link) && self.disk.has_room() {
+                link.leave_memory(&node.log, &self.disk);
+            }
+        }
+    }
+
     /// Sends what the sockets take; adds the links that are over to `ended`.
     fn send(&mut self, node: &Node, now: Millis, ended: &mut Vec<(u64, bool)>) {
         let (hard, limits) = limits(node);
@@ -196,16 +217,6 @@ impl Links {
     pub(super) fn owe(&self) -> bool {
         self.by_client.values().any(|link| link.owed_bytes() > 0)
     }
-}
-
-/// The output limits of replicas. The hard one, in bytes, is never below the backlog, as in stock.
-pub(super) fn limits(node: &Node) -> (u64, ClassLimit) {
-    let limits = node.settings.client_output_buffer_limit.get()[1];
-    let hard = match limits.hard_bytes {
-        0 => u64::MAX,
-        hard => hard.max(settings::backlog_bytes(node)),
-    };
-    (hard, limits)
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@
 
 use super::pace::TOLD_PERIOD;
 use super::source::Source;
-use super::{Outbound, ReplicaLink, limits};
+use super::{Outbound, ReplicaLink};
+use crate::replication::settings::limits;
 use base::Millis;
 use conf::ClassLimit;
 

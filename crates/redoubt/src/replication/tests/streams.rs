@@ -215,6 +215,7 @@ fn a_full_sync_is_given_up_as_soon_as_the_disk_has_lost_its_stream() {
         (0..60).for_each(|number| write_to_the_disk(&primary, number));
         let dropped = &primary.node.stats.output_buffer_limit_disconnections;
         assert_eq!(dropped.load(Ordering::Relaxed), 0);
+        primary.node.settings.repl_spill_size.set(0);
         primary.node.settings.repl_backlog_disk_size.set(0);
         until("the replica is dropped", || dropped.load(Ordering::Relaxed) == 1);
         primary.node.settings.rdb_key_save_delay.set(0);

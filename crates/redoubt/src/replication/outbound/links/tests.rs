@@ -3,7 +3,7 @@
 use super::*;
 use base::RunId;
 use base::random::Random;
-use conf::Settings;
+use conf::{ClassLimit, Settings};
 use engine::client::Origin;
 use oplog::{Batch, Framing};
 use std::io::Read;

@@ -1,0 +1,141 @@
+//! Replicas that lack much, of a primary whose settings say nothing of a disk.
+
+use super::*;
+use base::disk::memory::{Fault, MemoryDisk};
+
+const MB: u64 = 1 << 20;
+/// The hard output limit: low, for the sake of short tests, but above what may be lacked in memory alone.
+const LIMIT_MB: u64 = 80;
+
+fn primary_on(disk: &MemoryDisk, has_two_channels: bool) -> Server {
+    let with = settings();
+    let limit = ClassLimit { hard_bytes: LIMIT_MB * MB, ..ClassLimit::default() };
+    with.client_output_buffer_limit.set(Arc::new([limit; 3]));
+    with.dual_channel_replication_enabled.set(has_two_channels);
+    Server::start_on(with, Arc::new(disk.clone()))
+}
+
+impl Server {
+    /// A replica with little room, whose snapshot takes until `rdb-key-save-delay` is taken back.
+    fn with_slow_copy(&self) -> Server {
+        let with = settings();
+        with.dual_channel_replication_enabled.set(true);
+        with.replica_full_sync_buffer_limit.set(1 << 20);
+        let replica = Server::start(with);
+        self.client().check("MSET a 1 b 2 c 3", "+OK\r\n");
+        self.node.settings.rdb_key_save_delay.set(100_000_000);
+        replica.follow(Some(self.port));
+        until("the full sync has begun", || self.node.keyspace.walks() == 1);
+        replica
+    }
+
+    fn write_megabytes(&self, count: u64) {
+        let value = vec![b'v'; 1 << 20];
+        for number in 0..count {
+            let key = format!("k{}", number % 7);
+            let reply = self.client().request([b"SET", key.as_bytes(), &value].into_iter());
+            assert_eq!(reply, "+OK\r\n");
+        }
+    }
+
+    /// Writes so much, and no faster than the disk takes it. A replica must have taken next to nothing.
+    fn spill_megabytes(&self, count: u64) {
+        self.write_megabytes(LIMIT_MB - 1);
+        for _ in (LIMIT_MB - 1..count).step_by(20) {
+            until("memory holds little", || self.node.log.memory() < 8 << 20);
+            self.write_megabytes(20);
+        }
+    }
+
+    fn on_disk(&self) -> u64 {
+        self.node.replication.disk_backlog_bytes()
+    }
+
+    fn dropped(&self) -> u64 {
+        self.node.stats.output_buffer_limit_disconnections.load(Ordering::Relaxed)
+    }
+}
+
+#[test]
+fn a_replica_joins_in_one_pass_and_the_disk_is_used_no_longer_than_that() {
+    for has_two_channels in [false, true] {
+        let disk = MemoryDisk::default();
+        let primary = primary_on(&disk, has_two_channels);
+        let replica = primary.with_slow_copy();
+        primary.spill_megabytes(2 * LIMIT_MB);
+        assert!(primary.client().run("INFO replication").contains("repl_backlog_disk_bytes:"));
+        primary.node.settings.rdb_key_save_delay.set(0);
+        under_load(&primary, 23, || until("the link is up", || replica.is_linked()));
+        check_equal(&primary, &replica);
+        assert_eq!((primary.syncs().0, primary.dropped()), (1, 0), "{has_two_channels}");
+        until("the files are given up", || primary.on_disk() == 0);
+    }
+}
+
+#[test]
+fn a_replica_that_lacks_little_leaves_the_disk_alone() {
+    let disk = MemoryDisk::default();
+    let primary = primary_on(&disk, false);
+    let replica = primary.with_slow_copy();
+    primary.write_megabytes(60);
+    primary.node.settings.rdb_key_save_delay.set(0);
+    check_equal(&primary, &replica);
+    assert_eq!(disk.calls(), 0);
+}
+
+#[test]
+fn without_room_on_disk_a_replica_has_all_of_its_limit_and_no_more() {
+    for (fault, size) in [(Some(Fault::Full), 1 << 30), (None, 0), (None, 100 << 20)] {
+        let disk = MemoryDisk::default();
+        disk.set_fault(fault);
+        let primary = primary_on(&disk, false);
+        primary.node.settings.repl_spill_size.set(size);
+        let _replica = primary.with_slow_copy();
+        primary.write_megabytes(LIMIT_MB - 1);
+        until("the disk was asked", || size == 0 || disk.calls() > 0);
+        assert_eq!((primary.dropped(), primary.on_disk()), (0, 0), "{fault:?} {size}");
+        primary.write_megabytes(2);
+        until("the replica is dropped", || primary.dropped() == 1);
+        primary.node.settings.rdb_key_save_delay.set(0);
+    }
+}
+
+#[test]
+fn a_replica_is_dropped_when_the_files_are_full_or_the_disk_is() {
+    for is_disk_full in [false, true] {
+        let disk = MemoryDisk::default();
+        let primary = primary_on(&disk, false);
+        primary.node.settings.repl_spill_size.set(150 << 20);
+        let replica = primary.with_slow_copy();
+        primary.spill_megabytes(130);
+        until("all is on disk", || primary.on_disk() > 130 * MB);
+        assert_eq!(primary.dropped(), 0);
+        disk.set_fault(is_disk_full.then_some(Fault::Full));
+        primary.write_megabytes(if is_disk_full { 1 } else { 20 });
+        until("the replica is dropped", || primary.dropped() == 1);
+        until("the files are given up", || primary.on_disk() == 0);
+        primary.node.settings.rdb_key_save_delay.set(0);
+        check_equal(&primary, &replica);
+    }
+}
+
+#[test]
+fn a_replica_that_lacks_more_than_its_limit_goes_on_but_does_not_count_as_good() {
+    let primary = primary_on(&MemoryDisk::default(), false);
+    let replica = Server::start(settings());
+    replica.follow(Some(primary.port));
+    until("the link is up", || replica.is_linked());
+    primary.client().check("SET k v", "+OK\r\n");
+    check_equal(&primary, &replica);
+    let standstill = replica.node.keyspace.gate.exclusive();
+    primary.spill_megabytes(2 * LIMIT_MB);
+    // Its last acknowledgement stays recent enough.
+    primary.node.settings.min_replicas_max_lag.set(3600);
+    primary.node.settings.min_replicas_to_write.set(1);
+    primary.node.refresh();
+    until("writes are refused", || primary.client().run("SET k v").starts_with("-NOREPLICAS"));
+    drop(standstill);
+    until("writes are taken", || primary.client().run("SET k w") == "+OK\r\n");
+    check_equal(&primary, &replica);
+    assert_eq!((primary.syncs(), primary.dropped()), ((1, 0, 0), 0));
+}
