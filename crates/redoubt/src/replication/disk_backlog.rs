@@ -267,9 +267,10 @@ impl DiskBacklog {
         let held = self.state.lock().bytes();
         let spill = spill::room(size, least, held, self.node.disk.free_bytes(folder)?);
         if backlog == 0 && spill == 0 {
-            return Err(io::Error::other(
-                "`dir` or repl-spill-size has no more room for a replica's stream than memory has",
-            ));
+            let megabytes = least >> 20;
+            return Err(io::Error::other(format!(
+                "it needs {megabytes} MB at least, and `dir` is too full or in memory, or repl-spill-size is less"
+            )));
         }
         Ok(Room { backlog, spill })
     }
@@ -288,6 +289,9 @@ impl DiskBacklog {
             None => Arc::new(Mutex::new(Rank::BacklogFile, self.node.disk.scratch(&folder)?)),
         };
         append_to(&file, piece)?;
+        if room.backlog == 0 && self.first().is_none() {
+            tracing::info!("A replica lacks much of the stream, which waits on disk from now on");
+        }
         let mut state = self.state.lock();
         if is_new {
             state.parts.push_back(Part { start: at, bytes: 0, file });
@@ -302,20 +306,23 @@ impl DiskBacklog {
     /// Gives up the oldest files that there is no room for.
     fn trim(&self, mut state: MutexGuard<'_, State>, room: Room) {
         let needed_from = self.needed_from();
-        let bytes_max = |oldest: &Part| {
-            let is_needed = needed_from.is_some_and(|from| from < oldest.end());
-            if is_needed { room.backlog.max(room.spill) } else { room.backlog }
-        };
+        let is_needed = |part: &Part| needed_from.is_some_and(|from| from < part.end());
+        let most = room.backlog.max(room.spill);
         let mut given_up = Vec::new();
         while state.parts.len() > 1
-            && state.parts.front().is_some_and(|oldest| state.bytes() > bytes_max(oldest))
+            && let Some(oldest) = state.parts.front()
+            && state.bytes() > if is_needed(oldest) { most } else { room.backlog }
         {
-            given_up.push(state.parts.pop_front());
+            given_up.extend(state.parts.pop_front());
         }
         state.has_room = room.spill > 0;
         self.node.replication.set_disk_backlog_bytes(state.bytes());
         // Closing a file takes long, and the replicas thread must not wait for that.
         drop(state);
+        if given_up.iter().any(is_needed) {
+            let megabytes = most >> 20;
+            tracing::warn!("A replica lacks more than the {megabytes} MB that may wait on disk");
+        }
     }
 
     /// Gives up all files.
