@@ -49,40 +49,17 @@ struct Case {
     offer: Offer,
     /// It has so many times the keys, and as many times fewer rounds.
     scale: usize,
-    /// What the primary has beside two channels.
-    settings: &'static [&'static str],
 }
 
-const PLAIN: Case = Case {
-    name: "redoubt, P1",
-    replica: REDOUBT,
-    pipeline: 1,
-    offer: Offer::Share(80),
-    scale: 1,
-    settings: &[],
-};
+const PLAIN: Case =
+    Case { name: "redoubt, P1", replica: REDOUBT, pipeline: 1, offer: Offer::Share(80), scale: 1 };
 
-const OF_STOCK: Case =
-    Case { name: "stock, P16", replica: STOCK, pipeline: 16, offer: Offer::Pace(200_000), ..PLAIN };
-
-const BACKLOG_ON_DISK: &[&str] =
-    &["repl-backlog-disk-size 8gb", "client-output-buffer-limit replica 128mb 0 0"];
-
-const CASES: [Case; 7] = [
+const CASES: [Case; 5] = [
     PLAIN,
     Case { name: "redoubt, P16", pipeline: 16, ..PLAIN },
     Case { name: "redoubt, P128", pipeline: 128, ..PLAIN },
-    Case {
-        name: "redoubt, P128, ten times the keys, backlog on disk",
-        pipeline: 128,
-        scale: 10,
-        settings: BACKLOG_ON_DISK,
-        ..PLAIN
-    },
-    OF_STOCK,
-    // The same writes cost the generator less, which leaves the replica more of their cpu.
-    Case { name: "stock, P128", pipeline: 128, ..OF_STOCK },
-    Case { name: "stock, P16, backlog on disk", settings: BACKLOG_ON_DISK, ..OF_STOCK },
+    Case { name: "redoubt, P128, ten times the keys", pipeline: 128, scale: 10, ..PLAIN },
+    Case { name: "stock, P16", replica: STOCK, pipeline: 16, offer: Offer::Pace(200_000), ..PLAIN },
 ];
 
 /// What was measured of one join.
@@ -95,6 +72,8 @@ struct Join {
     growth_mb: f64,
     /// Megabytes of the stream that waited at the replica at most. Once its room is used, the rest waits at the primary.
     kept_mb: f64,
+    /// Megabytes of the stream that waited in the primary's files at most.
+    spilled_mb: f64,
 }
 
 /// A join, and the writes a second that it is set against.
@@ -112,8 +91,8 @@ pub fn measure(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String>
     let Measuring { words, plan, only, .. } = with;
     let mut text = format!(
         "Machine: {}. Command: `cargo xtask {}`. {} keys of 64 bytes, {CONNECTIONS} connections; medians.\n\n\
-         | replica | in one pass | join, s | maximum, k/s | offered, % | taken, %: median, least | most memory added, MB | most kept at the replica, MB |\n\
-         |---|---|---|---|---|---|---|---|\n",
+         | replica | in one pass | join, s | maximum, k/s | offered, % | taken, %: median, least | most memory added, MB | most kept at the replica, MB | most on the primary's disk, MB |\n\
+         |---|---|---|---|---|---|---|---|---|\n",
         machine(),
         words.join(" "),
         plan.keys,
@@ -152,13 +131,14 @@ fn sum_up(case: &Case, rounds: &[Round], verdicts: &mut Verdicts) -> String {
     judge(verdicts, &format!("{name}: the part of the offer not taken"), shortfall, SHORTFALL_BAR);
     let taken = all(|round| 100.0 * round.join.taken / round.maximum);
     format!(
-        "{passes} | {:.2} | {:.0} | {:.0} | {:.0}, {:.0} | {growth_mb:.0} | {:.0}",
+        "{passes} | {:.2} | {:.0} | {:.0} | {:.0}, {:.0} | {growth_mb:.0} | {:.0} | {:.0}",
         median(&all(|round| round.join.seconds)),
         median(&all(|round| round.maximum / 1000.0)),
         median(&all(|round| 100.0 * round.offered / round.maximum)),
         median(&taken),
         taken.iter().copied().fold(f64::INFINITY, f64::min),
         most(|round| round.join.kept_mb),
+        most(|round| round.join.spilled_mb),
     )
 }
 
@@ -169,7 +149,6 @@ fn round(with: &Measuring<'_>, case: &Case) -> Outcome<Round> {
     start.settings.push("dual-channel-replication-enabled yes".to_owned());
     // Stock has no second channel.
     let settings = if case.replica == STOCK { Vec::new() } else { start.settings.clone() };
-    start.settings.extend(case.settings.iter().map(|&line| line.to_owned()));
     let mut primary = Server::start(start, &folder)?;
     pin(GENERATOR_CPU)?;
     let program = programs[case.replica].1.under(LAST_IN_LINE.map(str::to_owned).into());
@@ -213,9 +192,12 @@ fn join(primary: &Node, replica: &Node) -> Outcome<Join> {
     let (syncs_before, memory_before) = (syncs(&mut there)?, memory(&mut there)?);
     let (commands_before, begun) = (commands(&mut there)?, clock::monotonic_us());
     here.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
-    let (mut most, mut goal) = (memory_before, None);
+    let (mut most, mut spilled, mut goal) = (memory_before, 0, None);
     wait::until("a replica that has joined", LIMIT_MS, || {
         most = most.max(memory(&mut there).ok()?);
+        // Without files there is no such field.
+        spilled = number(&mut there, "replication", "repl_backlog_disk_bytes")
+            .map_or(spilled, |now| now.max(spilled));
         if goal.is_none() && here.info("replication", "master_link_status").ok()? == "up" {
             goal = number(&mut there, "replication", "master_repl_offset").ok();
         }
@@ -231,6 +213,7 @@ fn join(primary: &Node, replica: &Node) -> Outcome<Join> {
         // Stock keeps none, and has no such field.
         kept_mb: number(&mut here, "replication", "replicas_repl_buffer_peak").map_or(0.0, float)
             / 1e6,
+        spilled_mb: float(spilled) / 1e6,
     })
 }
 
