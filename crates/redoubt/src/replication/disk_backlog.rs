@@ -71,6 +71,8 @@ struct Room {
     backlog: u64,
     /// While connected ones need the oldest.
     spill: u64,
+    /// That is more than memory may hold for a replica.
+    exceeds_memory: bool,
 }
 
 type File = Mutex<Box<dyn Scratch>>;
@@ -265,14 +267,16 @@ impl DiskBacklog {
         // The oldest file goes whole.
         let least = settings::limits(&self.node).0.saturating_add(FILE_BYTES_MAX);
         let held = self.state.lock().bytes();
-        let spill = spill::room(size, least, held, self.node.disk.free_bytes(folder)?);
-        if backlog == 0 && spill == 0 {
+        let spill = spill::room(size, held, self.node.disk.free_bytes(folder)?);
+        let exceeds_memory = spill >= least;
+        // Files that are there may be all that a replica has, however much memory may hold by now.
+        if backlog == 0 && held == 0 && !exceeds_memory {
             let megabytes = least >> 20;
             return Err(io::Error::other(format!(
                 "it needs {megabytes} MB at least, and `dir` is too full or in memory, or repl-spill-size is less"
             )));
         }
-        Ok(Room { backlog, spill })
+        Ok(Room { backlog, spill, exceeds_memory })
     }
 
     fn append(&self, at: Offset, piece: &[u8]) -> io::Result<()> {
@@ -315,7 +319,7 @@ impl DiskBacklog {
         {
             given_up.extend(state.parts.pop_front());
         }
-        state.has_room = room.spill > 0;
+        state.has_room = room.exceeds_memory;
         self.node.replication.set_disk_backlog_bytes(state.bytes());
         // Closing a file takes long, and the replicas thread must not wait for that.
         drop(state);

@@ -17,10 +17,9 @@ pub(super) fn begins_at(size: u64, hard: u64, limits: &ClassLimit) -> Option<u64
     (size > hard).then(|| (hard / 4).min(soft).max(IN_MEMORY_BYTES))
 }
 
-/// How many bytes the files may have, which have `held` now and leave `free`. Zero if that is less than `least`.
-pub(super) fn room(size: u64, least: u64, held: u64, free: u64) -> u64 {
-    let room = size.min(free.saturating_add(held) / DISK_SHARE);
-    if room < least { 0 } else { room }
+/// How many bytes the files may have, which have `held` now and leave `free`.
+pub(super) fn room(size: u64, held: u64, free: u64) -> u64 {
+    size.min(free.saturating_add(held) / DISK_SHARE)
 }
 
 #[cfg(test)]
@@ -53,10 +52,9 @@ mod tests {
             // What the files take does not lessen their share; what others take does.
             (900, 3100, 1000),
             (900, 1100, 500),
-            (0, 1000, 0),
             (0, 0, 0),
         ] {
-            assert_eq!(room(8000, 300, held, free), expected, "{held} {free}");
+            assert_eq!(room(8000, held, free), expected, "{held} {free}");
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::replication::settings::{limits, spill_bytes};
 use crate::replication::{Shared, spill};
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset};
+use conf::ClassLimit;
 use engine::Node;
 use engine::barrier::Watermark;
 use oplog::ReadError;
@@ -106,8 +107,9 @@ impl Replicas {
         if node.replication.state().history != links.told {
             return Pumped::HistoryChanged;
         }
-        links.spill(node, now);
-        links.send(node, now, &mut ended);
+        let limits = limits(node);
+        links.spill(node, now, limits);
+        links.send(node, now, limits, &mut ended);
         links.publish(node, &ended);
         Pumped::Sent(ended)
     }
@@ -156,8 +158,7 @@ impl Links {
     }
 
     /// Has the disk hold the stream of those who lack much, unless writes wait for them.
-    fn spill(&mut self, node: &Node, now: Millis) {
-        let (hard, limits) = limits(node);
+    fn spill(&mut self, node: &Node, now: Millis, (hard, limits): (u64, ClassLimit)) {
         let begins_at = spill::begins_at(spill_bytes(node), hard, &limits).unwrap_or(u64::MAX);
         let throttles = node.settings.repl_throttle_writes.get();
         let lacks_much =
@@ -176,8 +177,13 @@ impl Links {
     }
 
     /// Sends what the sockets take; adds the links that are over to `ended`.
-    fn send(&mut self, node: &Node, now: Millis, ended: &mut Vec<(u64, bool)>) {
-        let (hard, limits) = limits(node);
+    fn send(
+        &mut self,
+        node: &Node,
+        now: Millis,
+        (hard, limits): (u64, ClassLimit),
+        ended: &mut Vec<(u64, bool)>,
+    ) {
         let throttles = node.settings.repl_throttle_writes.get();
         let mut sent_bytes = 0;
         for (&client, link) in &mut self.by_client {

@@ -73,6 +73,26 @@ fn a_replica_joins_in_one_pass_and_the_disk_is_used_no_longer_than_that() {
 }
 
 #[test]
+fn a_limit_that_is_raised_costs_no_replica_its_files() {
+    for limit in ["0", "16gb"] {
+        let primary = primary_on(&MemoryDisk::default(), false);
+        let replica = primary.with_slow_copy();
+        primary.spill_megabytes(LIMIT_MB + 10);
+        until("all is on disk", || primary.on_disk() > (LIMIT_MB + 10) * MB);
+        let value = format!("replica {limit} 0 0");
+        let words = ["CONFIG", "SET", "client-output-buffer-limit", &value];
+        assert_eq!(primary.client().request(words.map(str::as_bytes).into_iter()), "+OK\r\n");
+        primary.write_megabytes(20);
+        until("the files grow, or are lost", || {
+            primary.on_disk() > (LIMIT_MB + 30) * MB || primary.dropped() > 0
+        });
+        primary.node.settings.rdb_key_save_delay.set(0);
+        check_equal(&primary, &replica);
+        assert_eq!((primary.syncs().0, primary.dropped()), (1, 0), "{limit}");
+    }
+}
+
+#[test]
 fn a_replica_that_lacks_little_leaves_the_disk_alone() {
     let disk = MemoryDisk::default();
     let primary = primary_on(&disk, false);

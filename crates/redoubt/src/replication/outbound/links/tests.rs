@@ -3,7 +3,7 @@
 use super::*;
 use base::RunId;
 use base::random::Random;
-use conf::{ClassLimit, Settings};
+use conf::Settings;
 use engine::client::Origin;
 use oplog::{Batch, Framing};
 use std::io::Read;
