@@ -14,6 +14,7 @@ use crate::failure::{During, Failure, Outcome, ensure};
 use crate::interop::Stage;
 use crate::node::Node;
 use crate::program::Program;
+use crate::setup::peers::Peer;
 use crate::wait;
 use crate::wire::{Wire, shown};
 use crate::workspace;
@@ -56,7 +57,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let replicated = arguments.flag("--replicated");
     arguments.finish()?;
     let ours = Program::chosen(path.as_deref(), &kind)?;
-    let stage = Stage::new(&ours, workspace::scratch("differential")?);
+    let stage = Stage::new(&ours, Peer::Redis7, workspace::scratch("differential")?);
     if replicated {
         return replicas(&stage, commands, seed, &types);
     }

@@ -1,8 +1,8 @@
-//! `cargo xtask interop`: Redoubt and stock 7.0.15 in one group, and Redoubt where users make mistakes.
+//! `cargo xtask interop`: Redoubt next to Redis 7.0, Redis 8.8 and Valkey 9.1.
 //!
-//! A case is a function with a name; it starts what it needs in a folder of its own and fails with one
-//! sentence. `--program` may be stock itself, which shows that a case asks for nothing but what stock
-//! does; cases about what only Redoubt has are then left out.
+//! A case is a named function that starts its servers on free ports in its own directory, so cases run concurrently.
+//! `--program` may name a Redis server, which shows that a case expects only what Redis does; cases about Redoubt's own
+//! subcommands are then left out.
 
 mod benchmark;
 mod client;
@@ -28,11 +28,12 @@ mod usage;
 mod wireform;
 
 use crate::arguments::Arguments;
-use crate::failure::Outcome;
+use crate::failure::{Outcome, ensure};
 use crate::program::{Kind, Program};
+use crate::setup::peers::Peer;
 use crate::verdicts::Verdicts;
-use crate::workspace;
-use crate::{crash, differential, linearizability};
+use crate::{crash, differential, linearizability, parallel, workspace};
+use base::clock;
 use std::path::PathBuf;
 
 /// What a case works with.
@@ -40,23 +41,51 @@ use std::path::PathBuf;
 pub struct Stage {
     /// The program under test.
     pub ours: Program,
-    /// Stock Redis.
+    /// The release of Redis or Valkey that the case runs against.
+    pub peer: Peer,
+    /// The server of `peer`.
     pub stock: Program,
     /// A folder for this case alone.
     pub folder: PathBuf,
 }
 
 impl Stage {
-    /// For `ours` beside stock, if that can be had.
-    pub fn new(ours: &Program, folder: PathBuf) -> Stage {
-        Stage { ours: ours.clone(), stock: Program::stock_if_any(), folder }
+    /// A stage for `ours` and `peer`. If the peer cannot be fetched, cases that start it are skipped.
+    pub fn new(ours: &Program, peer: Peer, folder: PathBuf) -> Stage {
+        let stock = peer.program().unwrap_or_else(|_| Program::absent(peer.name()));
+        Stage { ours: ours.clone(), peer, stock, folder }
     }
 }
 
 /// Plays one case.
 type Play = fn(&Stage) -> Outcome;
 
-/// Cases that any program with stock's command line can play.
+/// Cases that run once with each peer.
+const WITH_EACH_PEER: &[(&str, Play)] = &[
+    ("stock-follows-redoubt", replication::stock_follows),
+    ("redoubt-follows-stock", replication::follows_stock),
+    ("stock-follows-redoubt-over-tls", tls::stock_follows),
+    ("redoubt-follows-stock-over-tls", tls::follows_stock),
+    ("chain-through-redoubt", replication::chain),
+    ("partial-resync-of-a-stock-replica", replication::partial_resync_of_stock),
+    ("partial-resync-with-a-stock-primary", replication::partial_resync_with_stock),
+    ("failover-to-and-fro", handover::to_and_fro),
+    ("stock-sentinels-fail-over-redoubt", failover::stock_sentinels),
+    ("redoubt-sentinels-fail-over-stock", failover::stock_servers),
+    ("mixed-quorum", failover::mixed_quorum),
+    ("snapshot-moves-to-stock", snapshot::to_stock),
+    ("large-values-change-while-saved", snapshot::large_to_stock),
+    ("snapshot-comes-from-stock", snapshot::from_stock),
+    ("function-libraries-are-carried", functions::carried),
+    ("use-of-keys-moves-to-stock", usage::to_stock),
+    ("use-of-keys-comes-from-stock", usage::from_stock),
+    ("stock-and-redoubt-in-one-cluster", clustered::mixed),
+    ("stock-and-redoubt-in-one-cluster-over-tls", clustered::mixed_over_tls),
+    ("keys-migrate-to-stock", migrate::to_stock),
+    ("keys-migrate-from-stock", migrate::from_stock),
+];
+
+/// Cases that need no peer, or compare replies with those of Redis 7.0.
 const FOR_ALL: &[(&str, Play)] = &[
     ("replies-listed", replies::listed),
     ("replies-drawn", differential::drawn),
@@ -72,39 +101,18 @@ const FOR_ALL: &[(&str, Play)] = &[
     ("settings-names", tables::settings),
     ("client-list-fields", tables::client_list),
     ("command-rows", tables::commands),
-    ("stock-follows-redoubt", replication::stock_follows),
-    ("redoubt-follows-stock", replication::follows_stock),
     ("redoubt-follows-redoubt", replication::follows_itself),
     ("full-sync-over-a-slow-link", replication::slow_link),
-    ("stock-follows-redoubt-over-tls", tls::stock_follows),
-    ("redoubt-follows-stock-over-tls", tls::follows_stock),
-    ("chain-through-redoubt", replication::chain),
     ("partial-resync-after-a-cut", replication::partial_resync),
-    ("partial-resync-of-a-stock-replica", replication::partial_resync_of_stock),
-    ("partial-resync-with-a-stock-primary", replication::partial_resync_with_stock),
-    ("failover-to-and-fro", handover::to_and_fro),
-    ("stock-sentinels-fail-over-redoubt", failover::stock_sentinels),
-    ("redoubt-sentinels-fail-over-stock", failover::stock_servers),
-    ("mixed-quorum", failover::mixed_quorum),
     ("guide-primary-fails", scenarios::primary_fails),
     ("guide-split-brain", scenarios::split_brain),
     ("guide-full-resync-storm", scenarios::resync_storm),
     ("guide-clients-with-two-passwords", failover::two_passwords),
     ("restart-after-kill-loads-the-snapshot", snapshot::after_kill),
-    ("snapshot-moves-to-stock", snapshot::to_stock),
-    ("large-values-change-while-saved", snapshot::large_to_stock),
-    ("snapshot-comes-from-stock", snapshot::from_stock),
-    ("function-libraries-are-carried", functions::carried),
-    ("use-of-keys-moves-to-stock", usage::to_stock),
-    ("use-of-keys-comes-from-stock", usage::from_stock),
-    ("stock-and-redoubt-in-one-cluster", clustered::mixed),
-    ("stock-and-redoubt-in-one-cluster-over-tls", clustered::mixed_over_tls),
     ("clients-of-a-cluster-whose-primary-dies", clustered::clients),
     ("clients-of-a-cluster-whose-slots-move", clustered::clients_of_moving_slots),
     ("benchmark-lines", benchmark::lines),
     ("client-lines", client::lines),
-    ("keys-migrate-to-stock", migrate::to_stock),
-    ("keys-migrate-from-stock", migrate::from_stock),
     ("bad-settings-are-fatal", settings::bad),
     ("guide-settings-load", settings::guide),
     ("settings-of-charts-and-images", settings::samples),
@@ -133,37 +141,58 @@ const FOR_UP: &[(&str, Play)] = &[
     ("clients-fail-over-with-tls-and-users", tls::clients),
 ];
 
+/// Cases that run at the same time by default. They wait for servers most of the time.
+const JOBS: usize = 4;
+
 /// Runs the task.
 ///
 /// # Errors
-/// When a program is not there, or a case failed.
+/// When the program does not exist, no case matches the options, or a case fails.
 pub fn task(mut arguments: Arguments) -> Outcome {
     let path = arguments.text("--program")?;
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());
-    let only = arguments.text("--only")?;
+    let only = arguments.text("--only")?.unwrap_or_default();
+    let peer = arguments.text("--peer")?.as_deref().map(Peer::named).transpose()?;
+    let jobs = arguments.number("--jobs", JOBS)?;
     let list = arguments.flag("--list");
     arguments.finish()?;
     if list {
-        FOR_ALL.iter().chain(FOR_UP).chain(BY_NAME).for_each(|(name, _)| println!("{name}"));
+        let tables = [WITH_EACH_PEER, FOR_ALL, FOR_UP, BY_NAME];
+        tables.concat().iter().for_each(|(name, _)| println!("{name}"));
         return Ok(());
     }
-    let mut verdicts = Verdicts::default();
     let ours = Program::chosen(path.as_deref(), &kind)?;
-    play(&ours, only.as_deref().unwrap_or_default(), &mut verdicts)?;
+    let cases = select(&ours, &only, peer)?;
+    ensure(!cases.is_empty(), || format!("no case matches \"{only}\"; see --list"))?;
+    let mut verdicts = Verdicts::default();
+    let run = |(name, play, stage): (String, Play, Stage)| {
+        let start = clock::monotonic();
+        let outcome = play(&stage);
+        (format!("interop: {name} ({} s)", clock::monotonic().since(start).0 / 1000), outcome)
+    };
+    parallel::run(cases, jobs.max(1), run, |(name, outcome)| verdicts.outcome(&name, outcome));
     verdicts.finish()
 }
 
-/// Plays every case whose name contains `only`. Without stock Redis those that start it are skipped.
-///
-/// # Errors
-/// When there is no folder for a case; cases that fail are in the verdicts.
-pub fn play(ours: &Program, only: &str, verdicts: &mut Verdicts) -> Outcome {
+/// Prepares the cases whose name contains `only`, for one peer or for all.
+fn select(
+    ours: &Program,
+    only: &str,
+    only_peer: Option<Peer>,
+) -> Outcome<Vec<(String, Play, Stage)>> {
     let up = if ours.kind == Kind::Redoubt { FOR_UP } else { &[] };
     let by_name = if only.is_empty() { &[] } else { BY_NAME };
-    let cases = FOR_ALL.iter().chain(up).chain(by_name);
-    for (name, play) in cases.filter(|(name, _)| name.contains(only)) {
-        let folder = workspace::scratch(&format!("interop-{name}"))?;
-        verdicts.outcome(&format!("interop: {name}"), play(&Stage::new(ours, folder)));
-    }
-    Ok(())
+    let with_peers = WITH_EACH_PEER.iter().flat_map(|&(name, play)| {
+        Peer::ALL.map(|peer| (format!("{name}-{}", peer.name()), play, peer))
+    });
+    let others = by_name.iter().chain(up).chain(FOR_ALL);
+    let others = others.map(|&(name, play)| (name.to_owned(), play, Peer::Redis7));
+    others
+        .chain(with_peers)
+        .filter(|(name, _, peer)| name.contains(only) && only_peer.is_none_or(|only| only == *peer))
+        .map(|(name, play, peer)| {
+            let directory = workspace::scratch(&format!("interop-{name}"))?;
+            Ok((name, play, Stage::new(ours, peer, directory)))
+        })
+        .collect()
 }

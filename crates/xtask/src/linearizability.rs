@@ -14,6 +14,7 @@ use crate::failure::{Failure, Outcome};
 use crate::interop::Stage;
 use crate::node::Node;
 use crate::program::{Kind, Program};
+use crate::setup::peers::Peer;
 use crate::wire::{Wire, shown};
 use crate::workspace;
 use base::clock::monotonic_us;
@@ -41,7 +42,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let seed = arguments.number("--seed", 1)?;
     arguments.finish()?;
     let ours = Program::chosen(path.as_deref(), &kind)?;
-    rounds_of(&Stage::new(&ours, workspace::scratch("linear")?), rounds, seed)
+    rounds_of(&Stage::new(&ours, Peer::Redis7, workspace::scratch("linear")?), rounds, seed)
 }
 
 /// The short run of `cargo xtask test`.

@@ -24,6 +24,7 @@ mod node;
 mod package;
 mod page;
 mod papers;
+mod parallel;
 mod partitions;
 mod process;
 mod program;
@@ -72,7 +73,9 @@ cargo xtask alerts [--program PATH]
                                  a real Prometheus looks at groups in every trouble that the rules of
                                  deploy/prometheus are about, and at one that is well
 cargo xtask interop [--program PATH] [--kind redoubt|stock] [--only NAME] [--list]
-                                 Redoubt and stock 7.0.15 in one group; bad starts; settings
+                  [--peer redis7|redis8|valkey9] [--jobs 4]
+                                 Redoubt next to Redis 7.0, Redis 8.8 and Valkey 9.1: replication,
+                                 Sentinel, cluster, files and replies
 cargo xtask kubernetes [--only NAME,...] [--quick] [--program PATH]
                                  groups in a real cluster on this machine, broken in every way while
                                  clients write; as root; --quick leaves out what takes long

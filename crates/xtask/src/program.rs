@@ -42,15 +42,9 @@ impl Program {
         })
     }
 
-    /// Stock Redis, or where it cannot be had a program that does not start: what needs it is skipped.
-    pub fn stock_if_any() -> Program {
-        let absent = || Program {
-            kind: Kind::Stock,
-            path: "stock redis 7.0.15".into(),
-            stock: None,
-            under: Vec::new(),
-        };
-        Program::stock().unwrap_or_else(|_| absent())
+    /// A program that does not start because the tool called `name` is not installed: tests that start it are skipped.
+    pub fn absent(name: &str) -> Program {
+        Program { kind: Kind::Stock, path: name.into(), stock: None, under: Vec::new() }
     }
 
     /// Redoubt's release build, built if need be.

@@ -1,33 +1,36 @@
 //! `cargo xtask setup`: what the tests need beyond Rust, put under `target/` and nowhere else.
 //!
 //! Stock Redis and promtool come out of Debian's packages without installing them, the Python client into its own
-//! environment, the Node and Go clients from their lock files, those in Java by Maven, Valkey and Kubernetes out of
+//! environment, the Node and Go clients from their lock files, those in Java by Maven, Redis 8, Valkey and Kubernetes out of
 //! conda-forge if micromamba is there; valgrind alone is installed. The object stores of `cargo xtask backups` come when
 //! that needs them. What is there is not fetched again. What cannot be had (without root, apt-get or a network) is named
 //! in one sentence, and the tests that need it are skipped.
 
 pub mod clients;
+mod conda;
 pub mod kubernetes;
+pub mod peers;
 pub mod promtool;
 pub mod stock;
 pub mod stores;
 pub mod valgrind;
-pub mod valkey;
 
 use crate::failure::{Failure, Outcome};
-use crate::run;
 use crate::verdicts::Verdicts;
+use crate::{run, workspace};
 use base::lock::{Mutex, Rank};
 use std::collections::BTreeMap;
+use std::fs::File;
 
 /// What was not to be had. Without a network each try takes long, so there is one.
 static LACKING: Mutex<BTreeMap<&str, Failure>> = Mutex::new(Rank::Leaf, BTreeMap::new());
 
 /// Fetches everything.
 pub fn everything(verdicts: &mut Verdicts) {
-    verdicts.outcome("setup: stock redis", stock::Stock::find().map(drop));
+    for peer in peers::Peer::ALL {
+        verdicts.outcome(&format!("setup: {}", peer.name()), peer.program().map(drop));
+    }
     verdicts.outcome("setup: valgrind", valgrind::prepare());
-    verdicts.outcome("setup: valkey", valkey::find().map(drop));
     verdicts.outcome("setup: kubernetes", kubernetes::find().map(drop));
     verdicts.outcome("setup: promtool", promtool::find().map(drop));
     for client in clients::ALL {
@@ -43,6 +46,16 @@ fn once(name: &'static str, prepare: impl FnOnce() -> Outcome) -> Outcome {
         LACKING.lock().insert(name, failure.clone());
     }
     outcome
+}
+
+/// Locks the installation called `name` against other threads and processes until the result is dropped.
+///
+/// # Errors
+/// When the lock file cannot be created.
+fn lock(name: &str) -> Outcome<File> {
+    let file = File::create(workspace::target().join(format!("setup-{name}.lock")))?;
+    file.lock()?;
+    Ok(file)
 }
 
 /// Installs Debian packages, which needs to be root.

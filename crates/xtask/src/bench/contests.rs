@@ -6,7 +6,7 @@ use super::server::Start;
 use super::workload::{COMMANDS, GET, INCR, MIX, SCRIPTS, SET, VALUE_BYTES, Workload, ZADD_BIG};
 use super::{CONNECTIONS, GENERATOR_CPU, Measuring, PIPELINES, REDOUBT, SERVER_CPU, STOCK};
 use crate::failure::Outcome;
-use crate::setup::valkey;
+use crate::setup::peers::Peer;
 use crate::verdicts::Verdicts;
 use std::fmt::Write;
 
@@ -64,11 +64,11 @@ fn plain<'a>(with: &'a Measuring<'_>) -> Vec<Start<'a>> {
 pub fn hot(with: &Measuring<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let mut starts = plain(with);
     let mut peers = vec![("stock", STOCK, HOT_BARS)];
-    let valkey = valkey::find();
+    let valkey = Peer::Valkey9.program();
     match &valkey {
-        Ok((label, program)) => {
+        Ok(program) => {
             peers.push(("Valkey", starts.len(), VALKEY_BARS));
-            starts.push(Start::new(label, program, SERVER_CPU));
+            starts.push(Start::new("valkey 9.1", program, SERVER_CPU));
         }
         Err(failure) => println!("  without Valkey: {failure}"),
     }

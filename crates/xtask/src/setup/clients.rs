@@ -109,6 +109,7 @@ impl Client {
     pub fn prepare(self) -> Outcome {
         // The two in Java have one program.
         let first = if self == Client::Lettuce { Client::Jedis } else { self };
+        let _lock = super::lock(first.library())?;
         let done = workspace::target().join("clients").join(first.library());
         let wanted = self.fingerprint()?;
         let known = fs::read_to_string(&done).unwrap_or_default();

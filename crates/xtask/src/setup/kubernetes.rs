@@ -1,10 +1,9 @@
 //! The programs of a Kubernetes cluster out of conda-forge, in the folder `kubernetes` of the target folder.
 
-use super::once;
-use crate::failure::{During, Failure, Outcome, ensure};
-use crate::{run, workspace};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use super::conda;
+use crate::failure::{Outcome, ensure};
+use crate::workspace;
+use std::path::PathBuf;
 
 /// What is wanted of conda-forge.
 const PACKAGES: [&str; 4] = ["etcd", "kubernetes-client", "kubernetes-helm", "kubernetes-server"];
@@ -21,16 +20,8 @@ pub fn find() -> Outcome<PathBuf> {
     let programs = folder.join("bin");
     let lacking = || PROGRAMS.iter().find(|name| !programs.join(name).is_file());
     if lacking().is_some() {
-        once("kubernetes", || fetch(&folder))?;
+        conda::install("Kubernetes", &folder, &PACKAGES)?;
     }
     ensure(lacking().is_none(), || format!("conda-forge has no {:?}", lacking()))?;
     Ok(programs)
-}
-
-fn fetch(folder: &Path) -> Outcome {
-    println!("  fetching Kubernetes");
-    let mut command = Command::new("micromamba");
-    command.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-    let fetched = run::output(command.arg(folder).args(PACKAGES));
-    fetched.during(|| "Kubernetes cannot be fetched".to_owned()).map(drop).map_err(Failure::missing)
 }

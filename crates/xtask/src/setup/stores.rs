@@ -1,7 +1,7 @@
 //! Object stores that backups go to in tests: `SeaweedFS` out of conda-forge, which speaks S3, and Azurite, Microsoft's own
 //! emulator of Azure, out of the npm registry.
 
-use super::once;
+use super::{conda, once};
 use crate::failure::{During, Failure, Outcome};
 use crate::{run, workspace};
 use std::path::PathBuf;
@@ -18,9 +18,7 @@ pub fn seaweedfs() -> Outcome<PathBuf> {
     let folder = workspace::target().join("seaweedfs");
     let program = folder.join("bin/weed");
     if !program.is_file() {
-        let mut command = Command::new("micromamba");
-        command.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-        fetch("SeaweedFS", command.arg(folder).arg("seaweedfs"))?;
+        conda::install("SeaweedFS", &folder, &["seaweedfs"])?;
     }
     Ok(program)
 }

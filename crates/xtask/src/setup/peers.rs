@@ -1,0 +1,70 @@
+//! The servers that Redoubt interoperates with: Redis 7.0 from Debian, and Redis 8.8 and Valkey 9.1 from conda-forge.
+
+use super::conda;
+use crate::failure::{Failure, Outcome, ensure};
+use crate::program::{Kind, Program};
+use crate::{run, workspace};
+use std::path::Path;
+use std::process::Command;
+
+/// A Redis or Valkey release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peer {
+    /// Redis 7.0.
+    Redis7,
+    /// Redis 8.8.
+    Redis8,
+    /// Valkey 9.1.
+    Valkey9,
+}
+
+impl Peer {
+    /// All peers, oldest first.
+    pub const ALL: [Peer; 3] = [Peer::Redis7, Peer::Redis8, Peer::Valkey9];
+
+    /// The peer with this [`Peer::name`].
+    ///
+    /// # Errors
+    /// When no peer has the name.
+    pub fn named(name: &str) -> Outcome<Peer> {
+        Peer::ALL.into_iter().find(|peer| peer.name() == name).ok_or_else(|| {
+            Failure::new(format!("unknown peer \"{name}\": expected redis7, redis8 or valkey9"))
+        })
+    }
+
+    /// The name in options, test names and directories.
+    pub fn name(self) -> &'static str {
+        match self {
+            Peer::Redis7 => "redis7",
+            Peer::Redis8 => "redis8",
+            Peer::Valkey9 => "valkey9",
+        }
+    }
+
+    /// The peer's server, which is fetched into the target directory on first use.
+    ///
+    /// # Errors
+    /// When the server cannot be fetched.
+    pub fn program(self) -> Outcome<Program> {
+        let (directory, package, version) = match self {
+            Peer::Redis7 => return Program::stock(),
+            Peer::Redis8 => ("redis8", "redis-server", "8.8"),
+            Peer::Valkey9 => ("valkey", "valkey-server", "9.1"),
+        };
+        let prefix = workspace::target().join(directory);
+        let server = prefix.join("bin").join(package);
+        if !has_version(&server, version) {
+            conda::install(self.name(), &prefix, &[&format!("{package}={version}")])?;
+            ensure(has_version(&server, version), || {
+                format!("{} is not version {version}", server.display())
+            })?;
+        }
+        Program::at(Kind::Stock, &server)
+    }
+}
+
+/// Whether `server --version` prints a patch release of `version`, as in `Valkey server v=9.1.0 sha=...`.
+fn has_version(server: &Path, version: &str) -> bool {
+    let printed = run::output(Command::new(server).arg("--version"));
+    printed.is_ok_and(|text| text.contains(&format!(" v={version}.")))
+}
