@@ -1,39 +1,90 @@
 //! Free ports for the servers that tests and tasks start.
 //!
-//! A port that the system chose and that was let go again will not do. Before the server listens there, or while it is
-//! down, the system may give it to another server, which answers in its place, or to a connection, which may even meet
-//! itself. So these lie below the ports that the system gives, and so do a cluster's buses, 10,000 above them.
+//! An ephemeral port is not suitable: before the server listens on it, or while the server is down, the kernel may assign
+//! it to another socket. So these ports are below the ephemeral range, and so are the cluster bus ports 10,000 above them.
+//!
+//! Tests run in several processes at once. A process leases ports in blocks by binding an abstract Unix socket that is
+//! named after the block, which the kernel releases when the process exits.
+
+#![allow(clippy::disallowed_types, reason = "this crate is below the ranked locks of `base`")]
 
 use socket2::{Domain, Socket, Type};
+use std::collections::VecDeque;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self, UnixDatagram};
 use std::process;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Mutex, PoisonError};
 
-/// The first port that is tried.
+/// The first port of the first block.
 const FIRST: u16 = 11_000;
-/// How many ports there are to try. They end where those of `redoubt drill --on-up` begin.
-const COUNT: u16 = 9_000;
+/// The number of ports in a block.
+const BLOCK_LEN: u16 = 100;
+/// The number of blocks. They end where the ports of `redoubt drill --on-up` begin.
+const BLOCKS: u16 = 90;
+/// The number of blocks that a process holds before it reuses its oldest one.
+const LEASES_MAX: usize = 20;
 
-static CURSOR: AtomicU32 = AtomicU32::new(0);
+static POOL: Mutex<Pool> = Mutex::new(Pool::new());
 
-/// The first of `count` consecutive ports that nobody listens on, at any address. No port is given out twice until all
-/// were tried; two processes begin at different places.
+/// The blocks of one process.
+struct Pool {
+    /// The first port and the lease of each block, oldest first. The last one is in use.
+    leases: VecDeque<(u16, UnixDatagram)>,
+    /// The number of ports of the last block that have been handed out.
+    used: u16,
+}
+
+/// Returns the first of `count` consecutive ports that nothing listens on, at any address. No other process receives them
+/// while this one runs, and this one receives them again only after about 2,000 others.
 ///
 /// # Errors
-/// When there is no such run.
+/// When there is no such range.
 pub fn free(count: u16) -> io::Result<u16> {
-    let start = process::id().wrapping_mul(2_503);
-    for _ in 0..COUNT {
-        let cursor = CURSOR.fetch_add(count.into(), Ordering::Relaxed);
-        let at = (u64::from(start) + u64::from(cursor)) % u64::from(COUNT);
-        let base = FIRST + u16::try_from(at).unwrap_or(0);
-        // A run that would go past the end is nobody's: from the beginning on the next ones follow.
-        if base + count <= FIRST + COUNT && (base..base + count).all(|port| try_out(port).is_ok()) {
-            return Ok(base);
+    POOL.lock().unwrap_or_else(PoisonError::into_inner).take(count)
+}
+
+impl Pool {
+    const fn new() -> Pool {
+        Pool { leases: VecDeque::new(), used: BLOCK_LEN }
+    }
+
+    fn take(&mut self, count: u16) -> io::Result<u16> {
+        for _ in 0..BLOCKS * BLOCK_LEN {
+            if count > BLOCK_LEN - self.used {
+                self.next_block();
+            }
+            let Some((block, _)) = self.leases.back().filter(|_| count <= BLOCK_LEN) else { break };
+            let first = block + self.used;
+            self.used += count;
+            if (first..first + count).all(|port| try_out(port).is_ok()) {
+                return Ok(first);
+            }
+        }
+        Err(io::Error::other(format!("cannot find {count} consecutive free ports")))
+    }
+
+    /// Leases another block, or else reuses the oldest one.
+    fn next_block(&mut self) {
+        let new = if self.leases.len() < LEASES_MAX { lease() } else { None };
+        if let Some(next) = new.or_else(|| self.leases.pop_front()) {
+            self.leases.push_back(next);
+            self.used = 0;
         }
     }
-    Err(io::Error::other(format!("no {count} free ports in a row")))
+}
+
+/// Leases a block that no process holds. Successive processes start at different blocks, and so rarely get the ports of
+/// servers that are still shutting down.
+fn lease() -> Option<(u16, UnixDatagram)> {
+    let start = u16::try_from(process::id().wrapping_mul(37) % u32::from(BLOCKS)).ok()?;
+    (start..start + BLOCKS).find_map(|index| {
+        let first = FIRST + index % BLOCKS * BLOCK_LEN;
+        let name =
+            net::SocketAddr::from_abstract_name(format!("redoubt-test-ports-{first}")).ok()?;
+        Some((first, UnixDatagram::bind_addr(&name).ok()?))
+    })
 }
 
 /// Binds without listening. A child that another thread starts just now holds a copy of the socket for a moment, and
@@ -52,15 +103,24 @@ mod tests {
     use std::net::TcpListener;
 
     #[test]
-    fn no_port_is_given_out_twice_until_all_were() {
+    fn two_pools_never_share_a_port() {
+        let mut pools = [Pool::new(), Pool::new()];
         let mut given = HashSet::new();
-        // Most of all, so that they go past the last port, wherever they begin.
-        for round in 0..COUNT / 4 {
-            let count = [3, 4][usize::from(round % 2)];
-            let base = free(count).unwrap();
-            assert!(base >= FIRST && base + count <= FIRST + COUNT);
-            assert!((base..base + count).all(|port| given.insert(port)), "{base}");
+        for round in 0..200 {
+            let count = [3, 4, 7][round % 3];
+            let first = pools[round % 2].take(count).unwrap();
+            assert!(first >= FIRST && first + count <= FIRST + BLOCKS * BLOCK_LEN);
+            assert!((first..first + count).all(|port| given.insert(port)), "{first}");
         }
+    }
+
+    #[test]
+    fn a_pool_reuses_its_blocks_and_refuses_more_than_a_block() {
+        let mut pool = Pool::new();
+        let blocks: HashSet<u16> =
+            (0..2 * LEASES_MAX).map(|_| pool.take(BLOCK_LEN).unwrap()).collect();
+        assert!(blocks.len() <= LEASES_MAX);
+        assert!(pool.take(BLOCK_LEN + 1).is_err());
     }
 
     #[test]
