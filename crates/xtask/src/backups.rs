@@ -29,8 +29,9 @@ use std::{fs, sync::Arc};
 const CLIENTS: usize = 8;
 /// Cycles with each kind of store, unless somebody asks for another number.
 const SHORT: u32 = 4;
-/// Cycles of `cargo xtask soak`.
-pub const LONG: u32 = 200;
+/// The kinds of store, by their names in `--store`.
+const STORES: [(Kind, &str); 3] =
+    [(Kind::Folder, "directory"), (Kind::S3, "s3"), (Kind::Azure, "azure")];
 /// The longest between two things that go wrong.
 const PAUSE_MS_MAX: u64 = 1_500;
 /// What may be missing of the time before things went wrong, as is promised.
@@ -52,20 +53,29 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let cycles = arguments.number("--cycles", SHORT)?;
     let seed = arguments.number("--seed", 1)?;
     let gigabytes = arguments.number("--gigabytes", 0)?;
+    let only = arguments.text("--store")?;
     arguments.finish()?;
+    let is_selected = |(_, name): &(Kind, &str)| only.as_deref().is_none_or(|only| only == *name);
+    let stores: Vec<_> = STORES.into_iter().filter(is_selected).collect();
+    ensure(!stores.is_empty(), || "--store must be directory, s3 or azure".to_owned())?;
     let program = Program::chosen(path.as_deref(), "redoubt")?;
     if gigabytes > 0 {
         return memory::play(&program, gigabytes);
     }
     let mut verdicts = Verdicts::default();
-    play(&program, cycles, seed, &mut verdicts);
+    play(&program, &stores, cycles, seed, &mut verdicts);
     verdicts.finish()
 }
 
-/// So many cycles with each kind of store, and the memory of a small backup.
-pub fn play(program: &Program, cycles: u32, seed: u64, verdicts: &mut Verdicts) {
-    verdicts.outcome("backups take as little memory with more data", memory::play(program, 1));
-    for (kind, name) in [(Kind::Folder, "folder"), (Kind::S3, "S3"), (Kind::Azure, "Azure")] {
+/// Runs `cycles` cycles with each of the `stores`.
+fn play(
+    program: &Program,
+    stores: &[(Kind, &str)],
+    cycles: u32,
+    seed: u64,
+    verdicts: &mut Verdicts,
+) {
+    for &(kind, name) in stores {
         let played = workspace::scratch(&format!("backups-{name}")).and_then(|folder| {
             let mut drill = Drill::start(program, kind, &folder, seed)?;
             (0..cycles).try_for_each(|cycle| {

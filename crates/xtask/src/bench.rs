@@ -120,13 +120,13 @@ const MEASURES: [Measure; 19] = [
 /// # Errors
 /// When a server does not start or answers wrongly, or Redoubt is above a bar.
 pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
+    if arguments.flag("--instructions") {
+        return instructions::task(arguments, words);
+    }
     if cfg!(debug_assertions) {
         // An unoptimised generator would be what is measured.
         let mut cargo = run::command("cargo", &["run", "--release", "--package", "xtask"]);
         return run::finish(cargo.arg("--").args(words)).map_err(|_| Failure::new(""));
-    }
-    if arguments.flag("--instructions") {
-        return instructions::task(arguments, words);
     }
     let path = arguments.text("--program")?;
     let kind = arguments.text("--kind")?.unwrap_or_else(|| "redoubt".to_owned());

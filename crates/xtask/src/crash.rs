@@ -26,8 +26,6 @@ const CLIENTS: usize = 50;
 const DEPTH: u64 = 8;
 /// Kills of `cargo xtask test`.
 const SHORT: u32 = 30;
-/// Kills of `cargo xtask soak`.
-pub const LONG: u32 = 1_000;
 /// The longest that is written before a kill, in milliseconds.
 const WRITE_MS_MAX: u64 = 400;
 
@@ -67,10 +65,7 @@ pub fn short(stage: &Stage) -> Outcome {
 }
 
 /// So many cycles, on the same files.
-///
-/// # Errors
-/// As [`task`].
-pub fn cycles_of(program: &Program, cycles: u32, seed: u64) -> Outcome {
+fn cycles_of(program: &Program, cycles: u32, seed: u64) -> Outcome {
     let folder = workspace::scratch("crash")?;
     let port = ports::free(2)?;
     let settings = SETTINGS.map(str::to_owned);

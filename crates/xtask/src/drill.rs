@@ -90,12 +90,13 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let handovers = arguments.number("--handovers", 0)?;
     let is_about_losses = arguments.flag("--losses");
     let parts = arguments.flag("--partitions");
+    let sample = arguments.number("--sample", usize::MAX)?;
     let is_inside = arguments.flag(partitions::INSIDE);
     arguments.finish()?;
     let mut verdicts = Verdicts::default();
     let program = Program::chosen(path.as_deref(), &kind)?;
     if parts {
-        partitions::task(&program, is_inside, &mut verdicts)?;
+        partitions::task(&program, sample, is_inside, &mut verdicts)?;
         return if is_inside { verdicts.finish() } else { Ok(()) };
     }
     if handovers > 0 {

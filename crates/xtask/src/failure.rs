@@ -5,6 +5,9 @@
 
 use std::fmt;
 
+/// The exit code of a task that this host cannot run, as in Automake's test protocol.
+pub const EXIT_SKIPPED: u8 = 77;
+
 /// What went wrong, in words.
 #[derive(Clone, Debug)]
 pub struct Failure {

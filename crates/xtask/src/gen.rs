@@ -5,7 +5,7 @@
 
 use crate::failure::{During, Outcome, ensure};
 use crate::verdicts::Verdicts;
-use crate::{alerts, run, workspace};
+use crate::{alerts, build, run, workspace};
 use std::fs;
 use std::process::Command;
 
@@ -34,6 +34,7 @@ const DOCUMENTS: [(Source, &str); 5] = [
 /// # Errors
 /// When the program does not build or print one.
 pub fn write() -> Outcome {
+    build::binaries()?;
     for (source, path) in DOCUMENTS {
         fs::write(workspace::root().join(path), printed(source)?).during(|| path.to_owned())?;
         println!("wrote {path}");
@@ -41,7 +42,7 @@ pub fn write() -> Outcome {
     Ok(())
 }
 
-/// Compares every document with what the program prints.
+/// Compares every document with the output of the development binaries, which the caller has built.
 pub fn check(verdicts: &mut Verdicts) {
     for (source, path) in DOCUMENTS {
         let outcome = printed(source).and_then(|wanted| {
@@ -53,11 +54,10 @@ pub fn check(verdicts: &mut Verdicts) {
 }
 
 fn printed(source: Source) -> Outcome<String> {
-    let (package, program, words) = match source {
-        Source::Server(name) => ("redoubt", "redoubt", vec!["internal-docs", name]),
-        Source::Operator(name) => ("operator", "redoubt-operator", vec![name]),
+    let (program, words) = match source {
+        Source::Server(name) => ("redoubt", vec!["internal-docs", name]),
+        Source::Operator(name) => ("redoubt-operator", vec![name]),
         Source::Alerts => return alerts::object(),
     };
-    run::loudly("cargo", &["build", "--package", package])?;
     run::output(Command::new(workspace::target().join("debug").join(program)).args(words))
 }

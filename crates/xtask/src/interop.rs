@@ -42,6 +42,7 @@ pub struct Stage {
     /// The program under test.
     pub ours: Program,
     /// The release of Redis or Valkey that the case runs against.
+    #[allow(dead_code, reason = "for cases that depend on the release")]
     pub peer: Peer,
     /// The server of `peer`.
     pub stock: Program,

@@ -22,7 +22,7 @@ use crate::arguments::Arguments;
 use crate::failure::{During, Failure, Outcome, ensure};
 use crate::program::Program;
 use crate::verdicts::Verdicts;
-use crate::{run, setup, workspace};
+use crate::{build, run, setup, workspace};
 use space::Space;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -82,6 +82,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let only = arguments.text("--only")?;
     let path = arguments.text("--program")?;
     let (is_inside, is_quick) = (arguments.flag(INSIDE), arguments.flag("--quick"));
+    let is_built = arguments.flag("--no-build");
     arguments.finish()?;
     let mut verdicts = Verdicts::default();
     if is_inside {
@@ -89,14 +90,14 @@ pub fn task(mut arguments: Arguments) -> Outcome {
         play(only.as_deref(), is_quick, &mut verdicts);
         return verdicts.finish();
     }
+    if !is_built {
+        build::binaries()?;
+    }
     start(path.as_deref(), only.as_deref(), is_quick)
 }
 
 /// Starts the cluster and plays inside; `path` is that of the server's program.
-///
-/// # Errors
-/// As [`task`].
-pub fn start(path: Option<&str>, only: Option<&str>, is_quick: bool) -> Outcome {
+fn start(path: Option<&str>, only: Option<&str>, is_quick: bool) -> Outcome {
     ensure(rustix::process::geteuid().is_root(), || "only root can run a cluster".to_owned())
         .map_err(Failure::missing)?;
     let bridge = "ip link add one type bridge && ip link add two type veth peer name three";
@@ -104,7 +105,6 @@ pub fn start(path: Option<&str>, only: Option<&str>, is_quick: bool) -> Outcome 
         .during(|| "this machine has no networks for pods".to_owned())
         .map_err(Failure::missing)?;
     let kubernetes = setup::kubernetes::find()?;
-    run::loudly("cargo", &["build", "--package", "operator", "--package", "testbed"])?;
     let built = workspace::target().join("debug");
     let mut testbed = Command::new(built.join("testbed"));
     testbed.arg("--kubernetes").arg(kubernetes);

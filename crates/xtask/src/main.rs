@@ -9,6 +9,8 @@ mod alerts;
 mod arguments;
 mod backups;
 mod bench;
+mod build;
+mod check;
 mod crash;
 mod differential;
 mod drill;
@@ -17,6 +19,7 @@ mod failure;
 mod r#gen;
 mod group;
 mod interop;
+mod jobs;
 mod kubernetes;
 mod linearizability;
 mod losses;
@@ -33,7 +36,9 @@ mod proxy;
 mod run;
 mod setup;
 mod shards;
+mod simulate;
 mod source;
+mod suites;
 mod tidy;
 mod trio;
 mod verdicts;
@@ -42,15 +47,20 @@ mod wire;
 mod workspace;
 
 use arguments::Arguments;
-use failure::{Failure, Outcome};
+use failure::{EXIT_SKIPPED, Failure, Outcome};
 use std::process::ExitCode;
 use verdicts::Verdicts;
 
 /// What `cargo xtask help` prints.
 const HELP: &str = "\
-cargo xtask test                 every test, fetching what it needs; what cannot be had is skipped,
-                                 and the last line counts
-cargo xtask soak                 the same in long amounts
+cargo xtask check [--base HEAD]  before a commit: formatting, lints, and the tests of the crates that
+                                 differ from the base commit and of their dependents
+cargo xtask test                 all tests and a short run of every suite; fetches what they need and
+                                 skips what this host cannot run
+cargo xtask soak [SUITE...] [--list]
+                                 long runs of the named suites, or of all; each takes under 10 minutes
+cargo xtask simulate [--failovers 5000] [--clusters 500] [--seed 1]
+                                 seeded simulations of groups and clusters under faults
 cargo xtask tidy [--lint]        layers, lengths, heads, words, formatting; --lint adds clippy
 cargo xtask drill [--program PATH] [--kind redoubt|stock] [--runs 20] [--freeze]
                   [--mixed] [--against-stock] [--down-after 1000]
@@ -59,12 +69,12 @@ cargo xtask drill --handovers 1000 [--program PATH]
                                  the role goes round while clients write, and must not notice
 cargo xtask drill --losses [--program PATH] [--kind redoubt|stock] [--against-stock]
                                  what happens to groups in the field, and what is lost then
-cargo xtask drill --partitions [--program PATH] [--kind redoubt|stock]
+cargo xtask drill --partitions [--sample N] [--program PATH] [--kind redoubt|stock]
                                  groups are parted in every way, and must agree again; as root
 cargo xtask crash [--cycles 30] [--seed 1] [--program PATH] [--kind redoubt|stock]
                                  kill -9 under fifty clients with appendfsync always: nothing may
                                  be lost
-cargo xtask backups [--cycles 4] [--seed 1] [--program PATH]
+cargo xtask backups [--cycles 4] [--seed 1] [--store directory|s3|azure] [--program PATH]
                                  the same for the server, the store and the backup: the newest backup
                                  must restore, and lack no more than a second
 cargo xtask backups --gigabytes 10 [--program PATH]
@@ -76,7 +86,7 @@ cargo xtask interop [--program PATH] [--kind redoubt|stock] [--only NAME] [--lis
                   [--peer redis7|redis8|valkey9] [--jobs 4]
                                  Redoubt next to Redis 7.0, Redis 8.8 and Valkey 9.1: replication,
                                  Sentinel, cluster, files and replies
-cargo xtask kubernetes [--only NAME,...] [--quick] [--program PATH]
+cargo xtask kubernetes [--only NAME,...] [--quick] [--program PATH] [--no-build]
                                  groups in a real cluster on this machine, broken in every way while
                                  clients write; as root; --quick leaves out what takes long
 cargo xtask differential [--commands 1000000] [--seed 1] [--types lists,sets] [--replicated]
@@ -106,7 +116,7 @@ cargo xtask bench [WHAT] [--against PATH] [--quick] [--write-docs] [--seed 1] [-
     --joining                    a replica joins a primary that is offered 80 % of the writes it can take
     --failovers                  how long a shard of a cluster takes no writes when its primary dies
     --moves                      how long a million keys take to another node of a cluster
-    --instructions [--write-reference]
+    --instructions [--check] [--write-reference]
                                  instructions of GET and SET under callgrind
 cargo xtask package [--target x86_64-unknown-linux-musl] [--test]
                                  a static program as .tar.gz and .deb, with units and man pages;
@@ -132,7 +142,7 @@ fn main() -> ExitCode {
             if !text.is_empty() {
                 eprintln!("xtask {task}: {text}");
             }
-            ExitCode::FAILURE
+            if failure.is_missing() { EXIT_SKIPPED.into() } else { ExitCode::FAILURE }
         }
     }
 }
@@ -168,13 +178,16 @@ fn perform(task: &str, mut arguments: Arguments, words: &[String]) -> Outcome {
         "profile" => package::profile::task(arguments),
         "programs" => programs::task(arguments),
         "test" => arguments.finish().and_then(|()| everything::test()),
-        "soak" => arguments.finish().and_then(|()| everything::soak()),
+        "check" => check::task(arguments),
+        "soak" => everything::soak(arguments),
+        "simulate" => simulate::task(arguments),
         "gen" => {
             let check = arguments.flag("--check");
             arguments.finish()?;
             if !check {
                 return r#gen::write();
             }
+            build::binaries()?;
             r#gen::check(&mut verdicts);
             verdicts.finish()
         }

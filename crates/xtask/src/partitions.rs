@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use crate::wire::{Reading, Wire};
-use crate::{run, wait, workspace};
+use crate::{run, setup, wait, workspace};
 use base::clock;
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -51,14 +51,16 @@ enum Fault {
     Pause(Vec<usize>),
 }
 
-/// Runs the task: in a network of its own, if that is not so yet.
+/// Runs the task, entering a new network namespace first. At most `sample` evenly spaced faults run with each layout.
 ///
 /// # Errors
 /// When this machine has no such networks, or a group does not come about; groups that fail are in the verdicts.
-pub fn task(program: &Program, is_inside: bool, verdicts: &mut Verdicts) -> Outcome {
+pub fn task(program: &Program, sample: usize, is_inside: bool, verdicts: &mut Verdicts) -> Outcome {
     if !is_inside {
         ensure(rustix::process::geteuid().is_root(), || "only root can part networks".to_owned())
             .map_err(Failure::missing)?;
+        run::quietly("unshare", &["--net", "true"]).map_err(Failure::missing)?;
+        setup::nftables()?;
         let mut again = Command::new("unshare");
         again.arg("--net").arg(env::current_exe()?).args(env::args().skip(1)).arg(INSIDE);
         return run::finish(&mut again);
@@ -72,13 +74,15 @@ pub fn task(program: &Program, is_inside: bool, verdicts: &mut Verdicts) -> Outc
     for is_apart in [false, true] {
         let name = if is_apart { "servers and sentinels" } else { "servers with sentinels" };
         let faults = faults(if is_apart { 2 * SERVERS } else { SERVERS });
+        let step = faults.len().div_ceil(sample.max(1));
+        let faults: Vec<Fault> = faults.into_iter().step_by(step).collect();
         let folder = workspace::scratch(&format!("partitions-{is_apart}"))?;
         let failures: Vec<String> = thread::scope(|scope| {
             let start = |at: usize| {
                 let (faults, folder) = (&faults, folder.join(format!("group-{at}")));
                 scope.spawn(move || play(program, &folder, at, is_apart, faults))
             };
-            let running: Vec<_> = (0..GROUPS).map(start).collect();
+            let running: Vec<_> = (0..GROUPS.min(faults.len())).map(start).collect();
             let ended = running.into_iter().map(ScopedJoinHandle::join);
             ended.flat_map(|end| end.unwrap_or_else(|_| vec!["it panicked".to_owned()])).collect()
         });

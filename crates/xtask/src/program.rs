@@ -1,9 +1,8 @@
 //! The program under test: Redoubt or stock Redis, started in the same ways.
 
 use crate::failure::{Outcome, ensure};
-use crate::run;
 use crate::setup::stock::Stock;
-use crate::workspace;
+use crate::{build, run, workspace};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -52,7 +51,7 @@ impl Program {
     /// # Errors
     /// When it does not build.
     pub fn redoubt() -> Outcome<Program> {
-        run::loudly("cargo", &["build", "--release", "--package", "redoubt"])?;
+        run::loudly("cargo", &build::RELEASE)?;
         Program::at(Kind::Redoubt, &workspace::target().join("release/redoubt"))
     }
 

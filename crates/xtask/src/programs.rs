@@ -41,10 +41,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
 }
 
 /// Compares every table with what stock answers, or writes it.
-///
-/// # Errors
-/// As [`task`].
-pub fn compare(write: bool) -> Outcome {
+fn compare(write: bool) -> Outcome {
     let folder = workspace::scratch("programs")?;
     let stock = Node::server(&Program::stock()?, &folder, ports::free(1)?, &[])?;
     let address = Address::tcp("127.0.0.1", stock.port);

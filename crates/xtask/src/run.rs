@@ -3,12 +3,13 @@
 use crate::failure::{Failure, Outcome, ensure};
 use crate::workspace;
 use std::env;
+use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// `program` with `arguments`, in the root of the workspace.
-pub fn command(program: &str, arguments: &[&str]) -> Command {
+pub fn command(program: impl AsRef<OsStr>, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(workspace::root());
     // `cargo run` says here which package it runs. Build scripts of others would take that for a change, and all that

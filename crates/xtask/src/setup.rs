@@ -1,10 +1,8 @@
-//! `cargo xtask setup`: what the tests need beyond Rust, put under `target/` and nowhere else.
+//! `cargo xtask setup`: fetches what the tests need beyond Rust.
 //!
-//! Stock Redis and promtool come out of Debian's packages without installing them, the Python client into its own
-//! environment, the Node and Go clients from their lock files, those in Java by Maven, Redis 8, Valkey and Kubernetes out of
-//! conda-forge if micromamba is there; valgrind alone is installed. The object stores of `cargo xtask backups` come when
-//! that needs them. What is there is not fetched again. What cannot be had (without root, apt-get or a network) is named
-//! in one sentence, and the tests that need it are skipped.
+//! Servers, tools and client libraries go into the target directory: from Debian's packages without installing them, from
+//! conda-forge, and from each language's registry. Only valgrind and nftables are installed on the host. Nothing is fetched
+//! twice. If something cannot be fetched (without root, apt-get, micromamba or a network), the tests that need it are skipped.
 
 pub mod clients;
 mod conda;
@@ -31,11 +29,25 @@ pub fn everything(verdicts: &mut Verdicts) {
         verdicts.outcome(&format!("setup: {}", peer.name()), peer.program().map(drop));
     }
     verdicts.outcome("setup: valgrind", valgrind::prepare());
+    verdicts.outcome("setup: nftables", nftables());
     verdicts.outcome("setup: kubernetes", kubernetes::find().map(drop));
     verdicts.outcome("setup: promtool", promtool::find().map(drop));
+    verdicts.outcome("setup: seaweedfs", stores::seaweedfs().map(drop));
+    verdicts.outcome("setup: azurite", stores::azurite().map(drop));
     for client in clients::ALL {
         verdicts.outcome(&format!("setup: {}", client.library()), client.prepare());
     }
+}
+
+/// Installs `nft` and `ip`, which partition networks, unless they are present.
+///
+/// # Errors
+/// When they cannot be installed.
+pub fn nftables() -> Outcome {
+    if run::exists("nft") && run::exists("ip") {
+        return Ok(());
+    }
+    apt_install(&["iproute2", "nftables"])
 }
 
 /// Runs `prepare` for what is called `name`, unless that has failed before.

@@ -14,7 +14,7 @@ mod words;
 use crate::failure::{Failure, Outcome};
 use crate::verdicts::Verdicts;
 use crate::workspace;
-use crate::{run, source};
+use crate::{build, run, source};
 use std::fs;
 use std::path::PathBuf;
 
@@ -53,15 +53,17 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
 }
 
 /// Some installations of Rust come without rustfmt or clippy.
-fn component(name: &str) -> Outcome {
+///
+/// # Errors
+/// When `cargo NAME` is not installed.
+pub fn component(name: &str) -> Outcome {
     run::quietly("cargo", &[name, "--version"])
         .map_err(|_| Failure::new(format!("`cargo {name}` is not installed")).missing())
 }
 
 /// Runs clippy over everything, warnings being errors.
 pub fn lint(verdicts: &mut Verdicts) {
-    let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
-    let linted = component("clippy").and_then(|()| run::loudly("cargo", &arguments));
+    let linted = component("clippy").and_then(|()| run::loudly("cargo", &build::CLIPPY));
     verdicts.outcome("cargo clippy", linted);
 }
 

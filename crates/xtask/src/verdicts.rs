@@ -2,13 +2,57 @@
 
 use crate::failure::{Failure, Outcome, ensure};
 use base::clock;
+use std::fmt;
+use std::ops::AddAssign;
+
+/// Numbers of tests by result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Tests that passed.
+    pub passed: u64,
+    /// Tests that failed.
+    pub failed: u64,
+    /// Tests that this host cannot run.
+    pub skipped: u64,
+}
+
+impl Counts {
+    /// Reads the closing line of a task (`8 passed, 0 failed, 1 skipped`) or of a test binary
+    /// (`test result: ok. 8 passed; 0 failed; 1 ignored; ...`).
+    pub fn parse(line: &str) -> Option<Counts> {
+        let (line, skipped) = match line.strip_prefix("test result: ") {
+            Some(rest) => (rest.split_once(". ")?.1, " ignored"),
+            None => (line, " skipped"),
+        };
+        let mut parts = line.split([',', ';']);
+        let mut next = |label| parts.next()?.trim().strip_suffix(label)?.parse().ok();
+        Some(Counts { passed: next(" passed")?, failed: next(" failed")?, skipped: next(skipped)? })
+    }
+}
+
+impl AddAssign for Counts {
+    fn add_assign(&mut self, other: Counts) {
+        self.passed += other.passed;
+        self.failed += other.failed;
+        self.skipped += other.skipped;
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Counts { passed, failed, skipped } = self;
+        write!(formatter, "{passed} passed, {failed} failed, {skipped} skipped")
+    }
+}
 
 /// The counts so far and the names of what did not pass.
 #[derive(Default)]
 pub struct Verdicts {
-    passed: u64,
+    counts: Counts,
     failed: Vec<String>,
     skipped: Vec<String>,
+    /// The name and the duration in seconds of each step.
+    steps: Vec<(String, u64)>,
 }
 
 impl Verdicts {
@@ -16,7 +60,7 @@ impl Verdicts {
     pub fn outcome(&mut self, name: &str, outcome: Outcome) {
         match outcome {
             Ok(()) => {
-                self.passed += 1;
+                self.counts.passed += 1;
                 println!("ok      {name}");
             }
             Err(failure) => {
@@ -24,7 +68,13 @@ impl Verdicts {
                 println!("{}  {name}: {failure}", if is_missing { "skipped" } else { "FAILED" });
                 let text = failure.to_string();
                 let line = format!("{name}: {}", text.lines().next().unwrap_or_default());
-                if is_missing { &mut self.skipped } else { &mut self.failed }.push(line);
+                if is_missing {
+                    self.counts.skipped += 1;
+                    self.skipped.push(line);
+                } else {
+                    self.counts.failed += 1;
+                    self.failed.push(line);
+                }
             }
         }
     }
@@ -39,11 +89,15 @@ impl Verdicts {
     }
 
     /// Adds the counts of a program that counts its own tests.
-    pub fn counted(&mut self, name: &str, passed: u64, failed: u64) {
-        println!("{}  {name}: {passed} passed, {failed} failed", verdict(failed));
-        self.passed += passed;
-        for _ in 0..failed {
-            self.failed.push(name.to_owned());
+    pub fn counted(&mut self, name: &str, counts: Counts) {
+        println!("{}  {name}: {counts}", if counts.failed == 0 { "ok    " } else { "FAILED" });
+        self.counts += counts;
+        for (count, names) in
+            [(counts.failed, &mut self.failed), (counts.skipped, &mut self.skipped)]
+        {
+            if count > 0 {
+                names.push(format!("{name}: {count}"));
+            }
         }
     }
 
@@ -54,14 +108,23 @@ impl Verdicts {
         if let Err(failure) = step(self) {
             self.outcome(name, Err(failure));
         }
-        println!("--- {name}: {} s", clock::monotonic().since(start).0 / 1000);
+        let seconds = clock::monotonic().since(start).0 / 1000;
+        println!("--- {name}: {seconds} s");
+        self.steps.push((name.to_owned(), seconds));
     }
 
-    /// Prints what was skipped and what failed, then the counts alone on the last line.
+    /// Prints the time of each step, what was skipped and what failed, then the counts alone on the last line.
     ///
     /// # Errors
     /// When something failed.
     pub fn finish(self) -> Outcome {
+        if !self.steps.is_empty() {
+            let total = ("total".to_owned(), self.steps.iter().map(|(_, seconds)| seconds).sum());
+            println!("\nTime:");
+            for (name, seconds) in self.steps.iter().chain([&total]) {
+                println!("  {:>3} min {:>2} s  {name}", seconds / 60, seconds % 60);
+            }
+        }
         for (head, names) in [("Skipped", &self.skipped), ("Failed", &self.failed)] {
             if !names.is_empty() {
                 println!("\n{head}:\n  {}", names.join("\n  "));
@@ -71,15 +134,10 @@ impl Verdicts {
         if self.failed.is_empty() { Ok(()) } else { Err(Failure::new("")) }
     }
 
-    /// The line that build machines read.
-    fn counts(&self) -> String {
-        let (failed, skipped) = (self.failed.len(), self.skipped.len());
-        format!("{} passed, {failed} failed, {skipped} skipped", self.passed)
+    /// The counts so far.
+    pub fn counts(&self) -> Counts {
+        self.counts
     }
-}
-
-fn verdict(failed: u64) -> &'static str {
-    if failed == 0 { "ok    " } else { "FAILED" }
 }
 
 #[cfg(test)]
@@ -93,10 +151,20 @@ mod tests {
         verdicts.outcome("one", Ok(()));
         let lacking: Outcome = Err(Failure::new("no network").missing());
         verdicts.outcome("two", lacking.during(|| "fetch".to_owned()));
-        assert_eq!(verdicts.counts(), "1 passed, 0 failed, 1 skipped");
-        verdicts.counted("three", 4, 2);
-        assert_eq!(verdicts.counts(), "5 passed, 2 failed, 1 skipped");
+        assert_eq!(verdicts.counts().to_string(), "1 passed, 0 failed, 1 skipped");
+        verdicts.counted("three", Counts { passed: 4, failed: 2, skipped: 0 });
+        assert_eq!(verdicts.counts().to_string(), "5 passed, 2 failed, 1 skipped");
         assert!(verdicts.finish().is_err());
+    }
+
+    #[test]
+    fn counts_are_read_from_closing_lines_only() {
+        let counts = Some(Counts { passed: 7, failed: 2, skipped: 1 });
+        assert_eq!(Counts::parse("7 passed, 2 failed, 1 skipped"), counts);
+        let line = "test result: FAILED. 7 passed; 2 failed; 1 ignored; 0 measured; 0 filtered out";
+        assert_eq!(Counts::parse(line), counts);
+        assert_eq!(Counts::parse("ok      inner: 7 passed, 2 failed, 1 skipped"), None);
+        assert_eq!(Counts::parse("test parse ... ok"), None);
     }
 
     #[test]

@@ -49,8 +49,12 @@ const DUMP_MS: u64 = 20_000;
 pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
     let (docs, anew) = (arguments.flag("--write-docs"), arguments.flag("--write-reference"));
     let path = arguments.text("--program")?;
+    let is_check = arguments.flag("--check");
     arguments.finish()?;
     let program = Program::chosen(path.as_deref(), "redoubt")?;
+    if is_check {
+        return check(&program);
+    }
     let (counts, clustered) = (count(&program, false)?, count(&program, true)?);
     if anew {
         let mut text = "# Instructions of an operation (crates/xtask/src/bench/instructions.rs).\n\
@@ -90,12 +94,10 @@ pub fn task(mut arguments: Arguments, words: &[String]) -> Outcome {
 }
 
 /// The test: no count may be more than a little above its reference.
-///
-/// # Errors
-/// When valgrind cannot be had, or the server answers wrongly.
-pub fn test(program: &Program, verdicts: &mut Verdicts) -> Outcome {
-    judge(&count(program, false)?, &reference()?, verdicts);
-    Ok(())
+fn check(program: &Program) -> Outcome {
+    let mut verdicts = Verdicts::default();
+    judge(&count(program, false)?, &reference()?, &mut verdicts);
+    verdicts.finish()
 }
 
 fn judge(counts: &Counts, reference: &Counts, verdicts: &mut Verdicts) {

@@ -11,6 +11,7 @@ use crate::setup::clients::{self, Client};
 use crate::verdicts::Verdicts;
 use crate::{wait, workspace};
 use base::clock;
+use std::collections::HashMap;
 use std::path::Path;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
@@ -31,14 +32,16 @@ const REPORT_MS: u64 = 60_000;
 pub fn play(program: &Program, count: u32, verdicts: &mut Verdicts) -> Outcome {
     let clients = clients::present()?;
     let folder = workspace::scratch("handovers")?;
+    // Each group goes through both kinds of switchover several times.
+    let groups = (count / 4).clamp(1, GROUPS);
     let start = clock::monotonic();
     let results: Vec<Outcome> = thread::scope(|scope| {
         let one = |at: u32| {
             let (clients, folder) = (&clients, folder.join(format!("group-{at}")));
-            let share = count / GROUPS + u32::from(at < count % GROUPS);
+            let share = count / groups + u32::from(at < count % groups);
             scope.spawn(move || go_round(program, clients, share, &folder))
         };
-        let running: Vec<_> = (0..GROUPS).map(one).collect();
+        let running: Vec<_> = (0..groups).map(one).collect();
         let ended = running.into_iter().map(ScopedJoinHandle::join);
         ended.map(|end| end.unwrap_or_else(|_| Err(Failure::new("it panicked")))).collect()
     });
@@ -81,9 +84,32 @@ fn go_round(program: &Program, clients: &[Client], count: u32, folder: &Path) ->
         let report = writer.finish(REPORT_MS)?;
         let name = client.library();
         println!("  {name}: {} writes, {} ms at most", report.acknowledged, report.longest_gap_ms);
-        if report.tried != report.acknowledged || report.lost > 0 {
+        if report.tried != report.acknowledged + unsent(&report.errors) || report.lost > 0 {
             complaints.push(format!("{name}: {} lost, errors {}", report.lost, report.errors));
         }
     }
     ensure(complaints.is_empty(), || complaints.join("; "))
+}
+
+/// Counts the commands in a client's error report that go-redis failed without sending them. It closes its own
+/// connections on `+switch-master`, with Redis as with Redoubt, and does not retry a command that had just taken one.
+fn unsent(errors: &str) -> u64 {
+    let mut values = serde_json::Deserializer::from_str(errors).into_iter::<HashMap<String, u64>>();
+    let counts = values.next().and_then(Result::ok).unwrap_or_default();
+    counts
+        .iter()
+        .filter(|(text, _)| text.contains("redis: client is closed"))
+        .map(|(_, count)| count)
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_closed_connections_of_go_redis_are_excused() {
+        assert_eq!(unsent(r#"{"redis: client is closed":2,"READONLY":5}}"#), 2);
+        assert_eq!(unsent(r#"{"EOF":1}}"#), 0);
+    }
 }

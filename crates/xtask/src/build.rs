@@ -1,0 +1,106 @@
+//! The cargo invocations of the tasks.
+//!
+//! Cargo resolves features per invocation, and rebuilds a dependency and everything above it for each distinct set. So
+//! every development build selects the whole workspace with its dev-dependencies, and narrows only the targets.
+
+use crate::failure::{Failure, Outcome, ensure};
+use crate::jobs::Job;
+use crate::{run, workspace};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Builds the binaries that tests start. There are no examples: the option turns on the features of dev-dependencies.
+const BINARIES: [&str; 9] = [
+    "build",
+    "--workspace",
+    "--examples",
+    "--bin",
+    "redoubt",
+    "--bin",
+    "redoubt-operator",
+    "--bin",
+    "testbed",
+];
+/// Builds the server and the simulator with optimizations.
+pub const RELEASE: [&str; 6] = ["build", "--release", "--package", "redoubt", "--package", "sim"];
+/// Lints all targets.
+pub const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
+
+/// The test threads in each test binary. Many tests wait for a server.
+const TEST_THREADS: &str = "4";
+
+/// A compiled set of unit tests or integration tests.
+pub struct TestBinary {
+    /// The directory of the package.
+    pub package: PathBuf,
+    target: String,
+    path: PathBuf,
+}
+
+/// Builds the development binaries and returns their directory.
+///
+/// # Errors
+/// When the build fails.
+pub fn binaries() -> Outcome<PathBuf> {
+    run::loudly("cargo", &BINARIES)?;
+    Ok(workspace::target().join("debug"))
+}
+
+/// Builds the development binaries and all tests, and returns the tests with those that start servers first.
+///
+/// # Errors
+/// When the build fails.
+pub fn tests() -> Outcome<Vec<TestBinary>> {
+    let mut cargo = run::command("cargo", &BINARIES);
+    cargo.args(["--tests", "--message-format", "json-render-diagnostics"]);
+    let mut binaries = Vec::new();
+    let is_built = run::lines(&mut cargo, |line| binaries.extend(TestBinary::parse(line)))?;
+    ensure(is_built, || "the tests do not compile".to_owned())?;
+    if binaries.is_empty() {
+        return Err(Failure::new("cargo reported no test binary"));
+    }
+    binaries.sort_by_key(|binary| (!binary.target.starts_with("wire"), binary.name()));
+    Ok(binaries)
+}
+
+/// The job that runs the examples in documentation comments.
+pub fn doc_tests() -> Job {
+    Job::new("doc tests", "cargo", &["test", "--workspace", "--doc", "--", "--quiet"])
+}
+
+impl TestBinary {
+    /// Reads one of cargo's JSON messages. Returns `None` unless it announces a test binary.
+    fn parse(line: &str) -> Option<TestBinary> {
+        let message: Value = serde_json::from_str(line).ok()?;
+        message["profile"]["test"].as_bool()?.then_some(())?;
+        Some(TestBinary {
+            package: Path::new(message["manifest_path"].as_str()?).parent()?.to_owned(),
+            target: match message["target"]["kind"][0].as_str()? {
+                "test" => message["target"]["name"].as_str()?.to_owned(),
+                kind => kind.to_owned(),
+            },
+            path: message["executable"].as_str()?.into(),
+        })
+    }
+
+    fn name(&self) -> String {
+        let package = self.package.file_name().unwrap_or_default();
+        format!("test {}/{}", package.display(), self.target)
+    }
+
+    /// The files that the binary's own target was compiled from, according to the compiler's dependency file.
+    pub fn sources(&self) -> Vec<PathBuf> {
+        let rules = fs::read_to_string(self.path.with_extension("d")).unwrap_or_default();
+        let files = rules.lines().filter_map(|line| line.strip_suffix(':'));
+        files.filter_map(|file| workspace::root().join(file).canonicalize().ok()).collect()
+    }
+
+    /// The job that runs the tests, in the directory and with the environment that `cargo test` provides.
+    pub fn job(&self) -> Job {
+        let mut job =
+            Job::new(&self.name(), &self.path, &["--quiet", "--test-threads", TEST_THREADS]);
+        job.command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
+        job
+    }
+}

@@ -1,0 +1,45 @@
+//! `cargo xtask simulate`: runs the simulator on all cores, and checks that it detects deliberately broken protocol rules.
+
+use crate::arguments::Arguments;
+use crate::failure::Outcome;
+use crate::verdicts::Verdicts;
+use crate::{build, parallel, run, workspace};
+use std::process::Command;
+
+/// The number of failovers that one process of the simulator runs.
+const FAILOVERS_PER_PROCESS: u64 = 5_000;
+/// The number of clusters that one process of the simulator runs.
+const CLUSTERS_PER_PROCESS: u64 = 250;
+
+/// Runs the task.
+///
+/// # Errors
+/// When an invariant is violated or a broken rule goes undetected.
+pub fn task(mut arguments: Arguments) -> Outcome {
+    let failovers = arguments.number("--failovers", FAILOVERS_PER_PROCESS)?;
+    let clusters = arguments.number("--clusters", 2 * CLUSTERS_PER_PROCESS)?;
+    let first_seed: u64 = arguments.number("--seed", 1)?;
+    arguments.finish()?;
+    run::loudly("cargo", &build::RELEASE)?;
+    let mut runs = Vec::new();
+    for (option, count, size) in [
+        ("--clusters", clusters, CLUSTERS_PER_PROCESS),
+        ("--failovers", failovers, FAILOVERS_PER_PROCESS),
+    ] {
+        if count > 0 {
+            runs.push(format!("{option} {size} --mutation all"));
+        }
+        // A seed yields about two failovers, so the seed ranges of two processes do not overlap.
+        let seeds = (0..count.div_ceil(size)).map(|part| first_seed + part * size);
+        runs.extend(seeds.map(|seed| format!("{option} {size} --runs-from {seed}")));
+    }
+    let simulator = workspace::target().join("release/sim");
+    let simulate = |options: String| {
+        let outcome = run::output(Command::new(&simulator).args(options.split(' ')));
+        (format!("sim {options}"), outcome.map(drop))
+    };
+    let mut verdicts = Verdicts::default();
+    let report = |(name, outcome): (String, Outcome)| verdicts.outcome(&name, outcome);
+    parallel::run(runs, parallel::cores(), simulate, report);
+    verdicts.finish()
+}
