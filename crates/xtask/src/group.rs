@@ -222,7 +222,9 @@ impl Group {
         }
         for sentinel in wire.ok(&["SENTINEL", "SENTINELS", "mymaster"])?.items() {
             let flags = sentinel.field("flags");
-            ensure(flags == "sentinel", || format!("sentinel {node}: a sentinel is {flags}"))?;
+            // Valkey 9.1 keeps another sentinel's last `master_down` reply until the primary fails again.
+            let is_healthy = flags == "sentinel" || flags == "sentinel,master_down";
+            ensure(is_healthy, || format!("sentinel {node}: a sentinel is {flags}"))?;
         }
         Ok(())
     }

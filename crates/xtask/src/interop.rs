@@ -42,7 +42,6 @@ pub struct Stage {
     /// The program under test.
     pub ours: Program,
     /// The release of Redis or Valkey that the case runs against.
-    #[allow(dead_code, reason = "for cases that depend on the release")]
     pub peer: Peer,
     /// The server of `peer`.
     pub stock: Program,
@@ -73,6 +72,7 @@ const WITH_EACH_PEER: &[(&str, Play)] = &[
     ("failover-to-and-fro", handover::to_and_fro),
     ("stock-sentinels-fail-over-redoubt", failover::stock_sentinels),
     ("redoubt-sentinels-fail-over-stock", failover::stock_servers),
+    ("planned-failover-by-peer-sentinels", failover::planned_by_peer),
     ("mixed-quorum", failover::mixed_quorum),
     ("snapshot-moves-to-stock", snapshot::to_stock),
     ("large-values-change-while-saved", snapshot::large_to_stock),

@@ -6,6 +6,7 @@ use crate::failure::{Outcome, ensure};
 use crate::group::{Group, NODES, Options};
 use crate::program::Program;
 use crate::setup::clients;
+use crate::setup::peers::Peer;
 use crate::wait;
 use crate::wire::Reading;
 use resp::Value;
@@ -50,6 +51,26 @@ pub fn stock_servers(stage: &Stage) -> Outcome {
 pub fn mixed_quorum(stage: &Stage) -> Outcome {
     let sentinels = [&stage.ours, &stage.ours, &stage.stock];
     fail_over(stage, &stage.ours, sentinels, &Options::default())
+}
+
+/// A planned failover of Redoubt servers on the peer's sentinels. Valkey's sentinels coordinate it with the primary.
+pub fn planned_by_peer(stage: &Stage) -> Outcome {
+    let directory = stage.folder.join("group");
+    let options = Options::default();
+    let group = Group::of_parts([&stage.ours; 3], [&stage.stock; 3], &directory, &options)?;
+    let old = group.ready()?;
+    let mut primary = group.server(old)?;
+    primary.ok(&["SET", "key", "value"])?;
+    primary.ok(&["WAIT", "2", "5000"])?;
+    let mut command = vec!["SENTINEL", "FAILOVER", "mymaster"];
+    command.extend((stage.peer == Peer::Valkey9).then_some("COORDINATED"));
+    group.sentinel(old)?.ok(&command)?;
+    wait::until("the demotion of the primary", FAILOVER_MS, || {
+        (group.server(old).ok()?.info("replication", "role").ok()? == "slave").then_some(())
+    })?;
+    let new = group.ready()?;
+    let value = group.server(new)?.ok(&["GET", "key"])?.text();
+    ensure(new != old && value == "value", || format!("node {new} is primary with \"{value}\""))
 }
 
 fn fail_over(
