@@ -15,6 +15,7 @@ mod logging;
 mod migrate;
 mod relay;
 mod replication;
+mod resolver;
 mod sentinel;
 mod server;
 mod supervisor;

@@ -15,7 +15,6 @@ mod connection;
 mod driver;
 mod encode;
 mod facts;
-mod resolver;
 mod scripts;
 mod session;
 mod state;

@@ -26,7 +26,7 @@ const FOLLOWS_WITHIN_MS: u64 = 10_000;
 
 /// Has `newcomer` introduce itself to a node of the cluster.
 pub(super) fn meet(manager: &mut Manager, newcomer: &mut Node, known: &Node) -> Result<(), Ended> {
-    let (host, port) = (known.host_for_others(), known.port());
+    let (host, port) = (known.ip_for_others(), known.port());
     let bus_port = known.member.bus_port;
     let (port_text, bus_text) = (port.to_string(), bus_port.to_string());
     let mut request = vec!["CLUSTER", "MEET", &host, &port_text];

@@ -2,6 +2,7 @@
 
 use resp::Value;
 use std::fmt::{self, Write};
+use std::net::{IpAddr, ToSocketAddrs};
 use thiserror::Error;
 use wireclient::member::Member;
 use wireclient::{Client, ClientError};
@@ -90,6 +91,20 @@ impl Node {
             return self.member.host.clone();
         }
         self.client.peer().map_or(self.host.clone(), |peer| peer.ip().to_string())
+    }
+
+    /// Like [`Node::host_for_others`], for CLUSTER MEET, which accepts no host name.
+    pub(super) fn ip_for_others(&self) -> String {
+        let host = self.host_for_others();
+        if host.parse::<IpAddr>().is_ok() {
+            return host;
+        }
+        let found = (host.as_str(), self.port).to_socket_addrs();
+        let resolved: Vec<IpAddr> = found.into_iter().flatten().map(|at| at.ip()).collect();
+        // The node may not listen on every address of its name, and the name may only resolve inside the cluster.
+        let connected = self.client.peer().ok().map(|peer| peer.ip());
+        let proven = connected.filter(|ip| resolved.contains(ip));
+        proven.or(resolved.first().copied()).or(connected).map_or(host, |ip| ip.to_string())
     }
 
     /// The connection, for what is no request.

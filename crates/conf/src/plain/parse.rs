@@ -315,6 +315,35 @@ pub(crate) fn host_name(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     Ok(word.to_vec())
 }
 
+/// An IP address or a host name that fits the address field of a cluster bus message.
+pub(crate) fn announced_address(word: &[u8]) -> Result<Vec<u8>, ValueError> {
+    const LEN_MAX: usize = 45;
+    if word.len() > LEN_MAX {
+        return Err(ValueError::Rule(
+            "Hostnames for cluster-announce-ip must be less than 46 characters; use cluster-announce-hostname",
+        ));
+    }
+    let is_name =
+        |text: &[u8]| text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(byte));
+    if is_name(word) {
+        return Ok(word.to_vec());
+    }
+    // A link-local IPv6 address has a zone after `%`.
+    let mut parts = word.splitn(2, |&byte| byte == b'%');
+    let rule = "Cluster announce IP must be an IP address or a hostname, without a port";
+    ip::<Ipv6Addr>(parts.next().unwrap_or_default(), rule)?;
+    if parts.all(is_name) { Ok(word.to_vec()) } else { Err(ValueError::Rule(rule)) }
+}
+
+/// A name without the characters that separate the fields of nodes.conf.
+pub(crate) fn node_name(word: &[u8]) -> Result<Vec<u8>, ValueError> {
+    let separates = |byte: &u8| byte.is_ascii_control() || b" ,".contains(byte);
+    if word.iter().any(separates) {
+        return Err(ValueError::Rule("Announced human node name contained invalid character"));
+    }
+    Ok(word.to_vec())
+}
+
 pub(crate) fn ipv4(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     ip::<Ipv4Addr>(word, "Invalid IPv4 address")
 }

@@ -47,9 +47,9 @@ macro_rules! cluster_settings {
         /// How much may wait to be sent to another node; 0 is no limit.
         cluster_link_sendbuf_limit: Number =
             Row::bytes("cluster-link-sendbuf-limit", 0, 0, LONG);
-        /// The address that other nodes and clients are told.
+        /// The IP address or host name (at most 45 characters) announced to other nodes and clients.
         cluster_announce_ip: Text =
-            Row::text("cluster-announce-ip", "");
+            Row::text("cluster-announce-ip", "").canon(parse::announced_address);
         /// The address that clients are told who come by IPv4, if it is another.
         cluster_announce_client_ipv4: Text =
             Row::text("cluster-announce-client-ipv4", "").canon(parse::ipv4);
@@ -70,7 +70,7 @@ macro_rules! cluster_settings {
             .canon(parse::host_name);
         /// The name of the node in logs.
         cluster_announce_human_nodename: Text =
-            Row::text("cluster-announce-human-nodename", "");
+            Row::text("cluster-announce-human-nodename", "").canon(parse::node_name);
         /// What clients are given as the endpoint of a node.
         cluster_preferred_endpoint_type: Choice<EndpointType> = Row::choice(
             "cluster-preferred-endpoint-type", EndpointType::WORDS, EndpointType::Ip.at(),

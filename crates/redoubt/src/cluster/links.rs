@@ -1,6 +1,7 @@
 //! The connections of the bus: sockets, what was read of a message, and what waits to be sent.
 
 use super::Shared;
+use crate::resolver::{Answer, Resolver};
 use crate::wake::Ready;
 use ::cluster::LinkId;
 use ::cluster::wire::{self, Frame};
@@ -28,16 +29,23 @@ struct Connection {
     deadline: Option<Millis>,
     /// What the machine was told to wait here.
     told_unsent: usize,
+    /// The host name and the address chosen for it, while a connection by name is being established.
+    name: Option<(String, IpAddr)>,
 }
 
 pub(super) struct Links<'s> {
     shared: &'s Shared,
     open: BTreeMap<LinkId, Connection>,
+    resolver: Resolver<()>,
+    /// The links that wait for the lookup of each host name, with their ports. A name has one lookup at a time.
+    resolving: BTreeMap<String, BTreeMap<LinkId, u16>>,
 }
 
 impl<'s> Links<'s> {
-    pub(super) fn new(shared: &'s Shared) -> Links<'s> {
-        Links { shared, open: BTreeMap::new() }
+    pub(super) fn new(shared: &'s Arc<Shared>) -> Links<'s> {
+        let of_thread = Arc::clone(shared);
+        let resolver = Resolver::new("cluster-dns", move || of_thread.wake.wake());
+        Links { shared, open: BTreeMap::new(), resolver, resolving: BTreeMap::new() }
     }
 
     /// Sockets to be watched, and whether there is something to be sent there.
@@ -51,33 +59,61 @@ impl<'s> Links<'s> {
 
     /// Begins to connect.
     pub(super) fn connect(&mut self, id: LinkId, to: &HostPort) {
-        match self.begin(to) {
-            Ok(socket) => {
-                let timeout = Millis(self.shared.node.settings.cluster_node_timeout.count());
-                let deadline = clock::monotonic() + timeout.max(CONNECT_MIN);
-                self.insert(id, socket, Some(deadline));
-            }
-            Err(error) => {
-                tracing::trace!("Unable to connect to cluster node {to}: {}", base::reason(&error));
-                self.shared.machine.lock().handle_closed(id);
+        if let Ok(ip) = to.host.parse() {
+            self.connect_to(id, SocketAddr::new(ip, to.port), None);
+        } else if self.resolving.contains_key(&to.host) || self.resolver.ask(&to.host, None) {
+            self.resolving.entry(to.host.clone()).or_default().insert(id, to.port);
+        } else {
+            self.fail(id);
+        }
+    }
+
+    /// Starts the connections whose host names have been resolved.
+    pub(super) fn connect_resolved(&mut self) {
+        while let Some(Answer { host, number, .. }) = self.resolver.answer() {
+            for (id, port) in self.resolving.remove(&host).unwrap_or_default() {
+                if let Some(ip) = number {
+                    self.connect_to(id, SocketAddr::new(ip, port), Some((host.clone(), ip)));
+                } else {
+                    tracing::debug!("Cannot resolve the host name of cluster node {host}:{port}");
+                    self.fail(id);
+                }
             }
         }
     }
 
-    fn begin(&self, to: &HostPort) -> io::Result<Socket> {
+    fn connect_to(&mut self, id: LinkId, to: SocketAddr, name: Option<(String, IpAddr)>) {
+        match self.begin(to) {
+            Ok(socket) => {
+                let timeout = Millis(self.shared.node.settings.cluster_node_timeout.count());
+                let deadline = clock::monotonic() + timeout.max(CONNECT_MIN);
+                self.insert(id, socket, Some(deadline)).name = name;
+            }
+            Err(error) => {
+                tracing::trace!("Unable to connect to cluster node {to}: {}", base::reason(&error));
+                if let Some((host, ip)) = name {
+                    self.resolver.fails(&host, ip);
+                }
+                self.fail(id);
+            }
+        }
+    }
+
+    fn begin(&self, to: SocketAddr) -> io::Result<Socket> {
         let settings = &self.shared.node.settings;
-        let ip: IpAddr = to.host.parse().map_err(io::Error::other)?;
         let sources = net::sources(&settings.bind_source_addr.string());
-        let socket = Socket::begin(SocketAddr::new(ip, to.port), &sources, |_| ())?;
+        let socket = Socket::begin(to, &sources, |_| ())?;
         if settings.tls_cluster.get() {
             return self.shared.node.tls.connector()?.connect(socket, None);
         }
         Ok(socket)
     }
 
-    fn insert(&mut self, id: LinkId, socket: Socket, deadline: Option<Millis>) {
+    fn insert(&mut self, id: LinkId, socket: Socket, deadline: Option<Millis>) -> &mut Connection {
         let link = Link::new(socket);
-        self.open.insert(id, Connection { link, input: Vec::new(), deadline, told_unsent: 0 });
+        let connection =
+            Connection { link, input: Vec::new(), deadline, told_unsent: 0, name: None };
+        self.open.entry(id).or_insert(connection)
     }
 
     /// Takes the connections that wait at a listener.
@@ -136,11 +172,16 @@ impl<'s> Links<'s> {
 
     /// Drops a connection that the machine has forgotten.
     pub(super) fn forget(&mut self, id: LinkId) {
-        self.open.remove(&id);
+        if let Some((host, ip)) = self.open.remove(&id).and_then(|connection| connection.name) {
+            self.resolver.fails(&host, ip);
+        }
+        for waiting in self.resolving.values_mut() {
+            waiting.remove(&id);
+        }
     }
 
     fn fail(&mut self, id: LinkId) {
-        self.open.remove(&id);
+        self.forget(id);
         self.shared.machine.lock().handle_closed(id);
     }
 
@@ -166,6 +207,9 @@ impl<'s> Links<'s> {
                 return self.fail(id);
             };
             connection.deadline = None;
+            if let Some((host, ip)) = connection.name.take() {
+                self.resolver.works(&host, ip);
+            }
             let own = text(own.ip());
             self.shared.machine.lock().handle_connected(clock::monotonic(), id, &own);
         }

@@ -10,11 +10,11 @@ mod links;
 use super::client::Client;
 use super::connection::Connection;
 use super::facts::Stats;
-use super::resolver::Resolver;
 use super::scripts::{News, Scripts};
 use super::state::StateFile;
 use super::users::Accounts;
 use super::{Exit, Leaving, Options, Signal, StartError, encode};
+use crate::resolver::Resolver;
 use ::sentinel::{
     Action, ClientId, Config, Event, Handover, Level, LinkId, Reply, Sentinel, State,
 };
@@ -89,7 +89,7 @@ pub(super) struct Driver {
     links: BTreeMap<LinkId, Link>,
     clients: BTreeMap<ClientId, Client>,
     accounts: Accounts,
-    resolver: Resolver,
+    resolver: Resolver<(LinkId, u16)>,
     scripts: Scripts,
     signal: Signal,
     asked: Receiver<Leaving>,
@@ -127,7 +127,8 @@ impl Driver {
         for (index, listener) in (0..).zip(&listeners) {
             watch(listener.as_fd(), Token::Listener(index))?;
         }
-        let mut resolver = Resolver::new(signal.clone());
+        let of_resolver = signal.clone();
+        let mut resolver = Resolver::new("sentinel-dns", move || of_resolver.wake());
         // The first client, and the first script, are to be told addresses.
         let names = resolver.look_up(&config.host_names());
         let own_password = options.users.password.clone();

@@ -1,9 +1,9 @@
 //! The connections to instances: opening them without waiting, sending, reading replies.
 
 use super::{Driver, Link, Token, flush};
+use crate::resolver::Answer;
 use crate::sentinel::connection::Connection;
 use crate::sentinel::encode;
-use crate::sentinel::resolver::Answer;
 use ::sentinel::LinkId;
 use base::{HostPort, Millis, clock};
 use resp::Decoder;
@@ -29,7 +29,7 @@ impl Driver {
     }
 
     /// A name was looked up, perhaps to connect to it.
-    pub(super) fn resolved(&mut self, answer: Answer) {
+    pub(super) fn resolved(&mut self, answer: Answer<(LinkId, u16)>) {
         let Answer { host, number, waiting } = answer;
         self.machine.handle_resolved(clock::monotonic(), &host, number);
         match (waiting, number) {

@@ -1,34 +1,31 @@
 //! Host names are looked up on a thread of their own, because a lookup may take seconds and the
-//! sentinel must go on. With numeric addresses, the default, the thread is never started.
+//! sentinel or the cluster bus must go on. With numeric addresses, the default, the thread is never started.
 //!
 //! Of several addresses of a name the one counts that a connection was made to. Until there is one, the one
 //! behind the last that failed is tried.
 
-use super::Signal;
-use ::sentinel::LinkId;
 use base::{Millis, clock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
 
 /// Lookups waiting at once; further ones fail and are tried again by the machine.
-pub(super) const LOOKUPS_MAX: usize = 1_024;
+const LOOKUPS_MAX: usize = 1_024;
 
 /// How long a start waits for names: they are needed to connect, not to listen.
 const START_WAIT: Millis = Millis(2_000);
 
-/// A link that waits for a lookup, and its port.
-type Waiting = Option<(LinkId, u16)>;
-type Question = (String, Waiting);
-type Found = (String, Waiting, Vec<IpAddr>);
+type Question<W> = (String, Option<W>);
+type Found<W> = (String, Option<W>, Vec<IpAddr>);
 
 /// What a lookup has given.
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) host: String,
-    pub(super) number: Option<IpAddr>,
-    pub(super) waiting: Waiting,
+pub(crate) struct Answer<W> {
+    pub(crate) host: String,
+    pub(crate) number: Option<IpAddr>,
+    pub(crate) waiting: Option<W>,
 }
 
 /// Which address of a name is used.
@@ -39,24 +36,26 @@ enum Choice {
     Works(IpAddr),
 }
 
-/// The lookups under way.
-#[derive(Debug)]
-pub(super) struct Resolver {
-    signal: Signal,
-    questions: Option<SyncSender<Question>>,
-    found: Receiver<Found>,
-    find_for: Sender<Found>,
+/// The lookups under way. `W` identifies what waits for a lookup, and is returned with its result.
+pub(crate) struct Resolver<W> {
+    thread_name: &'static str,
+    /// Wakes the owner's thread when a result is ready.
+    wake: Arc<dyn Fn() + Send + Sync>,
+    questions: Option<SyncSender<Question<W>>>,
+    found: Receiver<Found<W>>,
+    find_for: Sender<Found<W>>,
     choices: BTreeMap<String, Choice>,
 }
 
-impl Resolver {
-    pub(super) fn new(signal: Signal) -> Resolver {
+impl<W: Send + 'static> Resolver<W> {
+    pub(crate) fn new(thread_name: &'static str, wake: impl Fn() + Send + Sync + 'static) -> Self {
         let (find_for, found) = channel();
-        Resolver { signal, questions: None, found, find_for, choices: BTreeMap::new() }
+        let wake = Arc::new(wake);
+        Resolver { thread_name, wake, questions: None, found, find_for, choices: BTreeMap::new() }
     }
 
     /// Begins to look up a host. False if that cannot be done now.
-    pub(super) fn ask(&mut self, host: &str, waiting: Waiting) -> bool {
+    pub(crate) fn ask(&mut self, host: &str, waiting: Option<W>) -> bool {
         if self.questions.is_none() {
             self.questions = self.start();
         }
@@ -65,12 +64,12 @@ impl Resolver {
     }
 
     /// The next lookup that is done.
-    pub(super) fn answer(&self) -> Option<Answer> {
+    pub(crate) fn answer(&self) -> Option<Answer<W>> {
         self.found.try_recv().ok().map(|found| self.choose(found))
     }
 
     /// Looks up names before anything runs, for [`START_WAIT`] at most. Later answers come as usual.
-    pub(super) fn look_up(&mut self, names: &BTreeSet<String>) -> Vec<(String, IpAddr)> {
+    pub(crate) fn look_up(&mut self, names: &BTreeSet<String>) -> Vec<(String, IpAddr)> {
         let deadline = clock::monotonic() + START_WAIT;
         let asked = names.iter().filter(|name| self.ask(name, None)).count();
         let mut numbers = Vec::new();
@@ -84,19 +83,19 @@ impl Resolver {
     }
 
     /// A connection to this address of a name was made.
-    pub(super) fn works(&mut self, host: &str, number: IpAddr) {
+    pub(crate) fn works(&mut self, host: &str, number: IpAddr) {
         self.choices.insert(host.to_owned(), Choice::Works(number));
     }
 
     /// A connection to this address of a name could not be made. However many fail there, one step is taken:
     /// an instance has two.
-    pub(super) fn fails(&mut self, host: &str, number: IpAddr) {
+    pub(crate) fn fails(&mut self, host: &str, number: IpAddr) {
         if !matches!(self.choices.get(host), Some(Choice::Works(_))) {
             self.choices.insert(host.to_owned(), Choice::After(number));
         }
     }
 
-    fn choose(&self, (host, waiting, numbers): Found) -> Answer {
+    fn choose(&self, (host, waiting, numbers): Found<W>) -> Answer<W> {
         let chosen = match self.choices.get(&host) {
             Some(Choice::Works(works)) => numbers.iter().find(|number| *number == works),
             // An address may be listed twice.
@@ -110,10 +109,10 @@ impl Resolver {
         Answer { host, number, waiting }
     }
 
-    fn start(&self) -> Option<SyncSender<Question>> {
-        let (sender, questions) = sync_channel::<Question>(LOOKUPS_MAX);
-        let (find_for, signal) = (self.find_for.clone(), self.signal.clone());
-        let thread = std::thread::Builder::new().name("sentinel-dns".to_owned());
+    fn start(&self) -> Option<SyncSender<Question<W>>> {
+        let (sender, questions) = sync_channel::<Question<W>>(LOOKUPS_MAX);
+        let (find_for, wake) = (self.find_for.clone(), Arc::clone(&self.wake));
+        let thread = std::thread::Builder::new().name(self.thread_name.to_owned());
         // The thread ends when the driver, and with it the sender, is gone.
         let started = thread.spawn(move || {
             for (host, waiting) in questions {
@@ -122,7 +121,7 @@ impl Resolver {
                 if find_for.send((host, waiting, numbers.unwrap_or_default())).is_err() {
                     return;
                 }
-                signal.wake();
+                wake();
             }
         });
         started.ok().map(|_| sender)
@@ -135,10 +134,10 @@ mod tests {
 
     #[test]
     fn an_address_that_works_is_kept_and_one_that_does_not_is_passed_over() {
-        let mut resolver = Resolver::new(Signal::new().unwrap());
+        let mut resolver = Resolver::new("dns", || ());
         let numbers: Vec<IpAddr> =
             ["::1", "127.0.0.1", "127.0.0.1", "127.0.0.2"].map(|text| text.parse().unwrap()).into();
-        let chosen = |resolver: &Resolver, numbers: &[IpAddr]| {
+        let chosen = |resolver: &Resolver<()>, numbers: &[IpAddr]| {
             resolver.choose(("h".to_owned(), None, numbers.to_vec())).number
         };
         assert_eq!(chosen(&resolver, &numbers), Some(numbers[0]));
