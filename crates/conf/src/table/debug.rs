@@ -8,7 +8,7 @@ macro_rules! debug_settings {
         /// Waits for each key that is loaded; negative is a part of a microsecond.
         key_load_delay: Number =
             Row::number("key-load-delay", 0, -INT - 1, INT).unit(Unit::Micros).hidden();
-        /// How often loading pauses to answer clients. Other threads answer them, so that this changes nothing.
+        /// At startup, clients wait for data files smaller than this to load instead of getting a LOADING error.
         loading_process_events_interval_bytes: Number =
             Row::number("loading-process-events-interval-bytes", 2 * MB, KB, INT).hidden();
         /// Ends with an exit code instead of a signal after a bug. A bug costs the node its role, and does not end it, so that this changes nothing.

@@ -202,6 +202,23 @@ impl Found {
     }
 }
 
+/// Whether the files to load are smaller than `loading-process-events-interval-bytes`. Redis loads that much before it
+/// replies to any client, so its clients never see LOADING for such a data set.
+pub(crate) fn is_small(settings: &Settings) -> bool {
+    let mut paths = vec![known::snapshot(settings)];
+    if settings.appendonly.get() {
+        let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
+        let directory = append_only::directory(settings, &disk);
+        // Files that cannot be read fail the load, which reports the cause.
+        let entries = fs::read_dir(directory.path()).into_iter().flatten().flatten();
+        paths.extend(entries.map(|entry| entry.path()));
+        paths.push(Path::new(&settings.dir.string()).join(directory.name()));
+    }
+    let sizes = paths.iter().filter_map(|path| fs::metadata(path).ok()).map(|file| file.len());
+    settings.key_load_delay.get() == 0
+        && sizes.sum::<u64>() < settings.loading_process_events_interval_bytes.count()
+}
+
 /// The append-only file in `directory`, if there is one.
 fn find_file(directory: &Directory, start: &StartOptions) -> Result<Option<load::Found>, String> {
     match load::find(directory, start.restore_to) {

@@ -1,6 +1,6 @@
 //! Starting a server, serving, stopping it.
 
-use super::data::Found;
+use super::data::{Found, is_small};
 use super::guard;
 use super::oom::OomScore;
 use super::services::{Order, ServerServices};
@@ -130,11 +130,14 @@ fn start(ready: &Ready) -> Result<Running, String> {
         listening: Arc::clone(settings),
         first_loop: running.loops.first().cloned(),
     }));
-    running.threads = run_loops(&node, loops, &sender)?;
+    // With little or nothing to load, clients wait in the accept queue instead of getting LOADING.
+    let (early, late) = if is_small(settings) { (Vec::new(), loops) } else { (loops, Vec::new()) };
+    running.threads = run_loops(&node, early, &sender)?;
     metrics::start(&node, running.loops.first(), running.sentinel.as_ref(), &tls);
     let primary = primary_to_follow(settings, &verdict);
     let found = looked.map_or_else(|| Found::look(settings, &ready.start), Ok)?;
     take_up(&running, found, identity, primary, cluster)?;
+    running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
 }
