@@ -251,8 +251,13 @@ impl Mover<'_> {
         self.shared.save().map_err(|why| format!("The state cannot be saved: {why}"))?;
         let mut answer = self.target.call(&of_grant("GRANTSLOTS", &self.errand, above));
         if matches!(answer, Ok(Reply::Done)) {
-            // One that lags behind lacks other writes as well: should it take the target's place, it takes that without.
-            let _ = self.target.wait_for_replicas(REPLICAS_LATE_HELD);
+            if let Err(why) = self.target.wait_for_replicas(REPLICAS_LATE_HELD) {
+                // A replica that is promoted without the grant discards the slots' keys, so the target must not take them.
+                // It refuses them for good when TAKESLOTS arrives on another connection.
+                drop(self.target);
+                let decision = await_decision(self.shared, &self.errand, above, Err(why.clone()));
+                return decision.map_err(|_| why);
+            }
             answer = self.target.call(&of_grant("TAKESLOTS", &self.errand, above));
         }
         await_decision(self.shared, &self.errand, above, answer)

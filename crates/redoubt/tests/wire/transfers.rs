@@ -1,7 +1,7 @@
 //! Slots that change hands as a whole, while clients go on.
 
 use crate::cluster::{Node, cluster, start_in};
-use crate::server::{Client, ask, wait_until};
+use crate::server::{Client, ask, request, wait_until};
 use keyspace::Slot;
 use resp::value::Value;
 use std::borrow::Cow;
@@ -227,4 +227,39 @@ fn a_target_does_not_wait_for_replicas_that_never_take_its_place() {
     wait_until(follows, || nodes[1].ask("info replication"));
     nodes[0].begin_to_move(MOVING, &nodes[1].ask("cluster myid"));
     nodes[0].wait_for_transfer("success");
+}
+
+#[test]
+fn slots_stay_at_the_source_if_a_replica_of_the_target_stops_acknowledging() {
+    let nodes = cluster();
+    // Slot 866.
+    nodes[0].ok("set hello world");
+    let mut replica = TcpStream::connect(("127.0.0.1", nodes[1].server.port)).unwrap();
+    replica.write_all(b"REPLCONF listening-port 1\r\nPSYNC ? -1\r\n").unwrap();
+    let mut acknowledge = |offset: u64| {
+        replica.write_all(&request(&["REPLCONF", "ACK", &offset.to_string()])).unwrap();
+    };
+    let is_online = || {
+        acknowledge(nodes[1].server.info("master_repl_offset"));
+        nodes[1].ask("info replication").contains(",state=online,")
+    };
+    wait_until(is_online, || nodes[1].ask("info replication"));
+    // With keys and without, the replica acknowledges everything except the grant.
+    for range in [MOVING, "866 866", "5000 5001"] {
+        nodes[0].begin_to_move(range, &nodes[1].ask("cluster myid"));
+        let is_granted = || {
+            let offset = nodes[1].server.info("master_repl_offset");
+            let is_granted =
+                ["failover-granted", "failed", "success"].contains(&&*nodes[0].transfer().0);
+            if !is_granted {
+                acknowledge(offset);
+            }
+            is_granted
+        };
+        wait_until(is_granted, || format!("{:?}", nodes[0].transfer()));
+        nodes[0].wait_for_transfer("failed");
+        assert_eq!(nodes[0].transfer().1, "The target node's replicas lag behind");
+        nodes[0].wait("get hello", |text| text == "world");
+        nodes[1].wait("dbsize", |text| text == "Integer(0)");
+    }
 }

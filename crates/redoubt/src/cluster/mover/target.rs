@@ -117,6 +117,9 @@ impl Target {
     /// Waits until the target's replicas have everything, too.
     pub(super) fn wait_for_replicas(&mut self, longest: Duration) -> Result<(), String> {
         let info = self.client.call(&["INFO", "replication"]).map_err(lost)?;
+        if let Some(text) = info.as_error() {
+            return Err(format!("Cannot list the target node's replicas: {text}"));
+        }
         let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
         // Those that have yet to copy everything will have this, too. One that listens nowhere, such as a backup, never takes
         // the target's place.
