@@ -1,14 +1,14 @@
-//! The cluster bus: no bytes make reading them panic, and what was read is written and read again as the same.
+//! The cluster bus: no input panics the parser or the node that receives it, and extensions are read and sent only in the
+//! dialect of the peer. Each input is tried as a message, and as the extensions of a valid ping.
 #![no_main]
 
-use cluster::wire::{Frame, frame};
+#[path = "../../crates/cluster/src/tests/bus_input.rs"]
+mod bus_input;
+
+use cluster::{Action, Announced, Client, Cluster, KeyCounts, LinkId, Remembered, Settings, wire};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
-    if let Ok(Frame::Whole(len, message)) = frame(input) {
-        assert!(len <= input.len());
-        let bytes = message.to_bytes();
-        let Ok(Frame::Whole(_, again)) = frame(&bytes) else { panic!("it cannot be read again") };
-        assert_eq!(again, message);
-    }
+    bus_input::check(input);
+    bus_input::check(&bus_input::ping_from(input));
 });

@@ -182,12 +182,15 @@ impl Cluster {
         node.slots = node.slots.or(&taken);
         let given_up = node.slots.without(claimed);
         self.unclaimed = unclaimed.without(&taken).or(&given_up);
+        let stranded = self.strand(claimant, &lost);
         self.end_taken_over();
         self.redirect_imports(claimant, &taken);
         self.moves.retain(|&slot, one| matches!(one, Move::From(_)) || !taken.contains(slot));
         self.changed(if lost.is_empty() { Unsaved::Knowledge } else { Unsaved::Promises });
         self.duty_changed();
-        let is_bare = self.my_primary().is_some_and(|primary| primary.slots.is_empty());
+        // A replica would discard the keys of stranded slots in its full sync.
+        let is_bare = stranded.is_empty()
+            && self.my_primary().is_some_and(|primary| primary.slots.is_empty());
         let may_move = self.settings.replicas_may_move || lost.len() == claimed.len();
         if !lost.is_empty() && is_bare && may_move {
             self.log(
@@ -201,11 +204,22 @@ impl Cluster {
             if !lost.is_empty() && is_bare {
                 self.tell_bare(claimant);
             }
-            self.lose_slots(&lost);
+            self.lose_slots(&lost.without(&stranded));
             self.take_abandoned(now, claimant, &given_up);
         } else {
             self.left = self.left.or(&lost);
         }
+    }
+
+    /// Makes this primary, whose last slot has moved to `owner`, a replica of `owner` if the settings allow it.
+    pub(crate) fn leave_last_slot(&mut self, now: Millis, owner: NodeId) {
+        if !self.settings.replicas_may_move {
+            return self.tell_bare(owner);
+        }
+        let text =
+            format!("Configuration change detected. Reconfiguring myself as a replica of {owner}");
+        self.log(Level::Notice, text);
+        self.follow(now, owner);
     }
 
     /// Tells the log that this primary has given its last slot to `owner`, and follows nobody.
@@ -236,10 +250,15 @@ impl Cluster {
 
     /// Puts this node's slots under an epoch that nobody has, as far as it knows, and tells everybody.
     pub(crate) fn raise_epoch(&mut self, now: Millis) {
+        self.take_next_epoch();
+        self.tell_news(now);
+    }
+
+    /// Like [`Cluster::raise_epoch`], without the broadcast.
+    pub(crate) fn take_next_epoch(&mut self) {
         self.current_epoch = self.current_epoch.saturating_add(1);
         self.myself.epoch = self.current_epoch;
         self.changed(Unsaved::Promises);
-        self.tell_news(now);
     }
 
     /// Becomes a replica of `primary`.

@@ -13,8 +13,7 @@ impl Cluster {
     pub(crate) fn line(&self, node: &Node, now: Millis, asker: Option<&Client>) -> String {
         let (is_me, is_for_file) = (node.id == self.myself.id, asker.is_none());
         let ip = asker.map_or(&*node.address.ip, |asker| node.ip_for(asker.comes_by_ipv6()));
-        let announced = node.client_ports[usize::from(self.settings.is_encrypted)];
-        let port = if is_for_file || announced == 0 { node.address.port } else { announced };
+        let port = asker.map_or(node.address.port, |asker| self.port_for(node, asker));
         let mut line = format!("{} {ip}:{port}@{}", node.id, node.address.bus_port);
         if !node.host_name.is_empty() {
             line.extend([",", &node.host_name]);

@@ -7,6 +7,7 @@ use crate::moves::Move;
 use crate::node::Node;
 use crate::routes::{Endpoint, NodePlace, Open, Owner, Routes};
 use crate::settings::EndpointKind;
+use crate::wire::Address;
 use base::{HostPort, NodeId};
 use std::collections::BTreeMap;
 
@@ -70,6 +71,10 @@ impl Cluster {
             let has_other = peer.ip_for(true) != peer.ip_for(false);
             if has_other && self.settings.endpoint == EndpointKind::Ip {
                 routes.ipv6_hosts.insert(place, peer.ip_for(true).to_owned());
+            }
+            let Address { ip, port, other_port, .. } = &peer.address;
+            if *port != 0 && *other_port != 0 {
+                routes.migrate_ports.insert(HostPort::new(ip.clone(), *other_port), *port);
             }
             own(&mut routes, peer, Owner::Other(place));
         }

@@ -9,7 +9,8 @@
 //! Redis passes over both.
 //!
 //! Since 7.2 there may be more behind the host name: `,shard-id=<id>,nodename=<name>`. Such fields are read, and written
-//! only if they say what nothing else does, so that older nodes can go on from the file.
+//! only if they say what nothing else does, so that older nodes can go on from the file. Those versions put the plaintext
+//! port into the address and add `tls-port`. Without such a field, the port is the TLS port if the bus is encrypted.
 
 use crate::machine::Cluster;
 use crate::moves::Move;
@@ -21,6 +22,7 @@ use base::random::Random;
 use base::{Millis, NodeId, RunId};
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::str::SplitWhitespace;
 use thiserror::Error;
@@ -57,6 +59,10 @@ pub struct Remembered {
     pub(crate) voted_epoch: u64,
     pub(crate) left: SlotSet,
     pub(crate) grants: Vec<Grant>,
+    /// Whether the port in each address is the TLS port, if the file specifies that.
+    is_tls_port_first: Option<bool>,
+    /// A `client-ipv4` field held no address. Earlier releases stored the internal secret of Redis 8 there.
+    pub(crate) had_secret: bool,
 }
 
 impl Remembered {
@@ -70,6 +76,17 @@ impl Remembered {
             voted_epoch: 0,
             left: SlotSet::default(),
             grants: Vec::new(),
+            is_tls_port_first: None,
+            had_secret: false,
+        }
+    }
+
+    /// Orders the two client ports of each node as the bus does: the TLS port first if `is_encrypted`.
+    pub(crate) fn order_ports(&mut self, is_encrypted: bool) {
+        if self.is_tls_port_first.take() == Some(!is_encrypted) {
+            for Node { address, .. } in self.peers.values_mut().chain([&mut self.myself]) {
+                std::mem::swap(&mut address.port, &mut address.other_port);
+            }
         }
     }
 
@@ -96,6 +113,8 @@ impl Remembered {
             voted_epoch: found.voted_epoch,
             left: found.left,
             grants: found.grants,
+            is_tls_port_first: found.is_tls_port_first,
+            had_secret: found.had_secret,
             myself,
             peers: found.peers,
             moves: found.moves,
@@ -112,6 +131,8 @@ struct Found {
     voted_epoch: u64,
     left: SlotSet,
     grants: Vec<Grant>,
+    is_tls_port_first: Option<bool>,
+    had_secret: bool,
 }
 
 impl Found {
@@ -125,7 +146,7 @@ impl Found {
             NodeId::parse(first.as_bytes()).ok_or_else(|| format!("'{first}' is no node id"))?;
         let mut next = |what: &str| words.next().ok_or_else(|| format!("it ends before {what}"));
         let mut node = Node::new(id, Address::default());
-        place(&mut node, next("the address")?)?;
+        self.place(&mut node, next("the address")?)?;
         let flags = next("the flags")?;
         let primary = next("the primary")?;
         let _times = (next("the time of the ping")?, next("the time of the pong")?);
@@ -135,8 +156,8 @@ impl Found {
         for flag in flags.split(',') {
             match flag {
                 "myself" => is_myself = true,
-                "master" | "noflags" => {}
-                "slave" => {
+                "master" | "primary" | "noflags" => {}
+                "slave" | "replica" => {
                     node.role = Role::Replica(NodeId::parse(primary.as_bytes()));
                 }
                 "fail?" => node.health = Health::Suspect,
@@ -194,37 +215,45 @@ impl Found {
         }
         Ok(())
     }
-}
 
-/// `<ip>:<port>@<bus port>,<host name>,<name>=<value>...`
-fn place(node: &mut Node, word: &str) -> Result<(), String> {
-    let odd = || format!("'{word}' is no address of a node");
-    let mut fields = word.split(',');
-    let (ip, ports) = fields.next().and_then(|at| at.rsplit_once(':')).ok_or_else(odd)?;
-    let (port, bus_port) = if let Some((port, bus)) = ports.split_once('@') {
-        (port.parse().ok(), bus.parse().ok())
-    } else {
-        let port = ports.parse::<u16>().ok();
-        (port, port.map(|port| port.saturating_add(BUS_PORT_DISTANCE)))
-    };
-    let (port, bus_port) = port.zip(bus_port).ok_or_else(odd)?;
-    node.address = Address { ip: ip.to_owned(), port, other_port: 0, bus_port };
-    for field in fields {
-        match field.split_once('=') {
-            Some(("shard-id", id)) => node.shard = NodeId::parse(id.as_bytes()),
-            Some(("client-ipv4", ip)) => ip.clone_into(&mut node.client_ips[0]),
-            Some(("client-ipv6", ip)) => ip.clone_into(&mut node.client_ips[1]),
-            Some(("client-tcp-port", port)) => node.client_ports[0] = port.parse().unwrap_or(0),
-            Some(("client-tls-port", port)) => node.client_ports[1] = port.parse().unwrap_or(0),
-            Some(("nodename", name)) => name.clone_into(&mut node.human_name),
-            Some(("tls-port" | "tcp-port", port)) => {
-                node.address.other_port = port.parse().unwrap_or(0);
+    /// `<ip>:<port>@<bus port>,<host name>,<name>=<value>...`
+    fn place(&mut self, node: &mut Node, word: &str) -> Result<(), String> {
+        let mut fields = word.split(',');
+        // The error omits the other fields, which may contain a secret.
+        let address = fields.next().unwrap_or_default();
+        let odd = || format!("'{address}' is no address of a node");
+        let (ip, ports) = address.rsplit_once(':').ok_or_else(odd)?;
+        let (port, bus_port) = if let Some((port, bus)) = ports.split_once('@') {
+            (port.parse().ok(), bus.parse().ok())
+        } else {
+            let port = ports.parse::<u16>().ok();
+            (port, port.map(|port| port.saturating_add(BUS_PORT_DISTANCE)))
+        };
+        let (port, bus_port) = port.zip(bus_port).ok_or_else(odd)?;
+        node.address = Address { ip: ip.to_owned(), port, other_port: 0, bus_port };
+        for field in fields {
+            match field.split_once('=') {
+                Some(("shard-id", id)) => node.shard = NodeId::parse(id.as_bytes()),
+                Some(("client-ipv4", ip)) if ip.parse::<Ipv4Addr>().is_ok() => {
+                    ip.clone_into(&mut node.client_ips[0]);
+                }
+                Some(("client-ipv4", text)) => self.had_secret |= !text.is_empty(),
+                Some(("client-ipv6", ip)) if ip.parse::<Ipv6Addr>().is_ok() => {
+                    ip.clone_into(&mut node.client_ips[1]);
+                }
+                Some(("client-tcp-port", port)) => node.client_ports[0] = port.parse().unwrap_or(0),
+                Some(("client-tls-port", port)) => node.client_ports[1] = port.parse().unwrap_or(0),
+                Some(("nodename", name)) => name.clone_into(&mut node.human_name),
+                Some((name @ ("tls-port" | "tcp-port"), port)) => {
+                    self.is_tls_port_first = Some(name == "tcp-port");
+                    node.address.other_port = port.parse().unwrap_or(0);
+                }
+                Some(_) => {}
+                None => field.clone_into(&mut node.host_name),
             }
-            Some(_) => {}
-            None => field.clone_into(&mut node.host_name),
         }
+        Ok(())
     }
-    Ok(())
 }
 
 fn number(word: &str) -> Result<u64, String> {

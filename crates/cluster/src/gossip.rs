@@ -7,7 +7,7 @@ use crate::action::{Action, Level, LinkId};
 use crate::links::End;
 use crate::machine::{Cluster, TICK, Unsaved};
 use crate::node::{Forgotten, Health, Node, Role};
-use crate::wire::{Body, Extension, Flags, Gossip, Greeting, Header, Marks, Message};
+use crate::wire::{Body, Dialect, Extension, Flags, Gossip, Greeting, Header, Marks, Message};
 use base::{Millis, NodeId};
 
 /// Of so many, the one that was heard of least lately.
@@ -56,7 +56,7 @@ impl Cluster {
     /// Greets whoever is at the other end of a connection.
     pub(crate) fn greet(&mut self, now: Millis, link: LinkId, kind: Greeting) {
         let open = self.links.get(&link).filter(|link| link.is_open && !self.is_silent);
-        let Some(end) = open.map(|link| link.end) else { return };
+        let Some((end, dialect)) = open.map(|link| (link.end, link.dialect)) else { return };
         let to = match end {
             End::Node(id) => self.peers.get_mut(&id),
             _ => None,
@@ -74,6 +74,9 @@ impl Cluster {
         let gossip = self.gossip(now, id);
         let mut extensions = self.extensions();
         extensions.retain(|one| knows_extensions || one.is_old());
+        if dialect == Some(Dialect::Valkey) {
+            extensions.extend(self.client_endpoint());
+        }
         extensions.extend(self.moves_for(id));
         if knows_extensions {
             extensions.extend(self.told_forgotten(now));
@@ -98,21 +101,25 @@ impl Cluster {
 
     fn extensions(&self) -> Vec<Extension> {
         let (host, human) = (&self.myself.host_name, &self.myself.human_name);
-        let [ipv4, ipv6] = &self.myself.client_ips;
-        let [port, tls_port] = self.myself.client_ports;
         let told = |text: &String, kind: fn(String) -> Extension| {
             (!text.is_empty()).then(|| kind(text.clone()))
         };
-        let names = [
-            told(host, Extension::HostName),
-            told(human, Extension::HumanName),
-            told(ipv4, Extension::ClientIpv4),
-            told(ipv6, Extension::ClientIpv6),
+        let names = [told(host, Extension::HostName), told(human, Extension::HumanName)];
+        let shard = Extension::Shard(self.shard_of(&self.myself));
+        names.into_iter().flatten().chain([shard]).collect()
+    }
+
+    /// The addresses and ports that this node announces for clients. Only for receivers with [`Dialect::Valkey`].
+    pub(crate) fn client_endpoint(&self) -> Vec<Extension> {
+        let [ipv4, ipv6] = &self.myself.client_ips;
+        let [port, tls_port] = self.myself.client_ports;
+        let extensions = [
+            ipv4.parse().ok().map(Extension::ClientIpv4),
+            ipv6.parse().ok().map(Extension::ClientIpv6),
             (port != 0).then_some(Extension::ClientPort(port)),
             (tls_port != 0).then_some(Extension::ClientTlsPort(tls_port)),
         ];
-        let shard = Extension::Shard(self.shard_of(&self.myself));
-        names.into_iter().flatten().chain([shard]).collect()
+        extensions.into_iter().flatten().collect()
     }
 
     /// The nodes that a user has had this one forget: the others are to forget them, too.
@@ -275,8 +282,15 @@ impl Cluster {
         self.forgotten.get(&id).is_some_and(|one| one.until > now)
     }
 
-    /// Takes what a node tells of itself beyond its header.
-    pub(crate) fn hear_extensions(&mut self, now: Millis, sender: NodeId, told: Vec<Extension>) {
+    /// Takes what a node tells of itself beyond its header. The first greeting on a connection may omit the client
+    /// endpoint, because its sender has not seen this node's dialect yet.
+    pub(crate) fn hear_extensions(
+        &mut self,
+        now: Millis,
+        sender: NodeId,
+        told: Vec<Extension>,
+        is_first: bool,
+    ) {
         let Some(peer) = self.peers.get_mut(&sender) else { return };
         let said = |peer: &Node| {
             let for_clients = (peer.client_ips.clone(), peer.client_ports);
@@ -285,7 +299,9 @@ impl Cluster {
         let before = said(peer);
         // Who does not tell a name has none.
         peer.host_name = String::new();
-        (peer.client_ips, peer.client_ports) = Default::default();
+        if !is_first {
+            (peer.client_ips, peer.client_ports) = Default::default();
+        }
         let mut forgotten = Vec::new();
         for extension in told {
             match extension {
@@ -293,8 +309,8 @@ impl Cluster {
                 Extension::HumanName(name) => peer.human_name = name,
                 Extension::Shard(id) => peer.shard = Some(id),
                 Extension::Forgotten { id, seconds } => forgotten.push((id, seconds)),
-                Extension::ClientIpv4(ip) => peer.client_ips[0] = ip,
-                Extension::ClientIpv6(ip) => peer.client_ips[1] = ip,
+                Extension::ClientIpv4(ip) => peer.client_ips[0] = ip.to_string(),
+                Extension::ClientIpv6(ip) => peer.client_ips[1] = ip.to_string(),
                 Extension::ClientPort(port) => peer.client_ports[0] = port,
                 Extension::ClientTlsPort(port) => peer.client_ports[1] = port,
                 Extension::Moves(_) | Extension::Unknown(_) => {}

@@ -7,7 +7,7 @@ use crate::action::{Action, Level, LinkId};
 use crate::links::{End, Link};
 use crate::machine::{Cluster, Unsaved};
 use crate::node::{Node, Role};
-use crate::wire::{Address, Body, Extension, Flags, Greeting, Header, Marks, Message};
+use crate::wire::{Address, Body, Dialect, Extension, Flags, Greeting, Header, Marks, Message};
 use base::{Millis, NodeId};
 
 impl Cluster {
@@ -78,6 +78,7 @@ impl Cluster {
         match body {
             Body::Greeting { kind, gossip, extensions } => {
                 self.note_abilities(id, header, &extensions);
+                let is_first = self.note_dialect(link, header);
                 if !self.hear_greeting(now, link, id, header, kind) {
                     return;
                 }
@@ -85,7 +86,11 @@ impl Cluster {
                 self.hear_slots(now, id, header);
                 self.hear_gossip(now, Some(id), gossip);
                 self.hear_moves(id, header, &extensions);
-                self.hear_extensions(now, id, extensions);
+                self.hear_extensions(now, id, extensions, is_first);
+                // The ping that opened this connection could not include the client endpoint.
+                if is_first && kind == Greeting::Pong && !self.client_endpoint().is_empty() {
+                    self.greet(now, link, Greeting::Pong);
+                }
             }
             Body::Fail(failed) => self.believe_failed(now, id, failed),
             Body::Publish(publication) => self.cause(Action::Publish(publication)),
@@ -117,6 +122,12 @@ impl Cluster {
         if header.marks.has(Marks::PAUSED) {
             self.hear_last_offset(now, id, header.offset);
         }
+    }
+
+    /// Records the dialect of a connection. Returns whether this is the first greeting received on it.
+    fn note_dialect(&mut self, link: LinkId, header: &Header) -> bool {
+        let dialect = Dialect::of(header.flags);
+        self.links.get_mut(&link).is_some_and(|link| link.dialect.replace(dialect).is_none())
     }
 
     fn note_abilities(&mut self, id: NodeId, header: &Header, extensions: &[Extension]) {
@@ -176,6 +187,7 @@ impl Cluster {
         node.epoch = if node.is_primary() { header.epoch } else { 0 };
         (node.answered, node.heard) = (Some(now), Some(now));
         node.met = stranger.is_to_meet.then_some(now);
+        node.knows_moves = header.marks.has(Marks::MOVES);
         node.outbound = Some(link);
         if let Some(link) = self.links.get_mut(&link) {
             link.end = End::Node(node.id);
@@ -237,12 +249,19 @@ impl Cluster {
         true
     }
 
-    /// A node that is told to meet others learns its own address from where they come to.
+    /// Learns this node's own address from the local end of a connection: at a MEET, and whenever more nodes connect to
+    /// that address than to the recorded one, as after a restart with a new address.
     fn learn_own_address(&mut self, link: LinkId, kind: Greeting) {
         let Some(ip) = self.links.get(&link).map(|link| link.own_ip.clone()) else { return };
-        let is_news = kind == Greeting::Meet || self.myself.address.ip.is_empty();
-        let is_settled = !self.settings.announced.ip.is_empty() || ip.is_empty();
-        if is_news && !is_settled && self.myself.address.ip != ip {
+        let recorded = &self.myself.address.ip;
+        if !self.settings.announced.ip.is_empty() || ip.is_empty() || *recorded == ip {
+            return;
+        }
+        let peers_at = |ip: &str| {
+            let inbound = self.peers.values().filter_map(|peer| self.links.get(&peer.inbound?));
+            inbound.filter(|link| link.own_ip == ip).count()
+        };
+        if kind == Greeting::Meet || recorded.is_empty() || peers_at(&ip) > peers_at(recorded) {
             self.log(Level::Warning, format!("IP address for this node updated to {ip}"));
             self.myself.address.ip = ip;
             self.changed(Unsaved::Knowledge);

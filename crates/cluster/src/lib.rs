@@ -25,6 +25,7 @@ mod moves;
 mod node;
 mod orphans;
 mod publish;
+mod repair;
 mod returned;
 mod routes;
 mod settings;

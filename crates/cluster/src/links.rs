@@ -6,7 +6,7 @@
 use crate::action::{Action, Level, LinkId};
 use crate::machine::{Cluster, PATIENCE_MIN, Unsaved};
 use crate::node::{Node, Stranger};
-use crate::wire::{Address, Body, Greeting, Header, Message};
+use crate::wire::{Address, Body, Dialect, Greeting, Header, Message};
 use base::{HostPort, Millis, NodeId};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,6 +38,9 @@ pub(crate) struct Link {
     pub(crate) unsent: (usize, usize),
     /// When the pings were sent that are not answered yet. Answers come in their order.
     pub(crate) asked: VecDeque<Millis>,
+    /// The dialect of the other end, once it has sent a greeting here. It is not stored per node, because a node can restart
+    /// as another product under the same ID.
+    pub(crate) dialect: Option<Dialect>,
 }
 
 impl Link {
@@ -52,6 +55,7 @@ impl Link {
             own_ip,
             unsent: (0, 0),
             asked: VecDeque::new(),
+            dialect: None,
         }
     }
 }

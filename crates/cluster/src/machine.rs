@@ -15,6 +15,7 @@ use crate::handover::{Order, Yielding};
 use crate::links::Link;
 use crate::moves::Move;
 use crate::node::{Forgotten, Node, Stranger};
+use crate::repair::Repair;
 use crate::returned::Moved;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
@@ -72,6 +73,8 @@ pub struct Cluster {
     pub(crate) left: SlotSet,
     /// Slots that are on their way from or to this node.
     pub(crate) moves: BTreeMap<u16, Move>,
+    /// Slots whose keys must survive a change of owner.
+    pub(crate) repair: Repair,
     /// Slots that change hands as a whole.
     pub(crate) transfers: Transfers,
     /// The shard whose data this node has.
@@ -132,7 +135,8 @@ impl Cluster {
         now: Millis,
     ) -> Cluster {
         let is_new = remembered.is_none();
-        let remembered = remembered.unwrap_or_else(|| Remembered::new(&mut random));
+        let mut remembered = remembered.unwrap_or_else(|| Remembered::new(&mut random));
+        remembered.order_ports(settings.is_encrypted);
         let data_of = remembered.myself.id;
         let standing = Standing::new(now, !remembered.myself.slots.is_empty());
         let mut cluster = Cluster {
@@ -148,6 +152,7 @@ impl Cluster {
             lost: SlotSet::default(),
             left: remembered.left,
             moves: remembered.moves,
+            repair: Repair::default(),
             transfers: Transfers::default(),
             data_of,
             stream_of: None,
@@ -180,18 +185,22 @@ impl Cluster {
             last_tick: now,
         };
         cluster.data_of = cluster.shard_of(&cluster.myself);
-        let id = cluster.myself.id;
-        cluster.log(
-            Level::Notice,
-            if is_new {
-                format!("No cluster configuration found, I'm {id}")
-            } else {
-                format!("Node configuration loaded, I'm {id}")
-            },
-        );
+        cluster.log_start(is_new, remembered.had_secret);
         cluster.resume_grants(remembered.grants);
         cluster.set_settings(settings);
         cluster
+    }
+
+    fn log_start(&mut self, is_new: bool, had_secret: bool) {
+        let id = self.myself.id;
+        let state =
+            if is_new { "No cluster configuration found" } else { "Node configuration loaded" };
+        self.log(Level::Notice, format!("{state}, I'm {id}"));
+        if had_secret {
+            let text = "Removed the internal secret of a Redis 8 cluster from the cluster config file. An earlier \
+                        release may have sent it to clients. To replace it, stop all Redis nodes, then start them again";
+            self.log(Level::Warning, text.to_owned());
+        }
     }
 
     /// This node's id.
@@ -323,6 +332,7 @@ impl Cluster {
             self.ping_somebody(now);
             self.judge_silence(now);
             self.tend_taken(now);
+            self.tend_repair(now);
             self.tend_order(now);
             self.follow_moved(now);
             self.answer_late(now);

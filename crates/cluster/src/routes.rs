@@ -9,6 +9,7 @@
 //! in which reasons are given, and their texts, are those of Redis 7.0.15.
 
 use crate::slots::SlotSet;
+use base::HostPort;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
@@ -73,6 +74,9 @@ pub struct Routes {
     pub nodes: Vec<Endpoint>,
     /// The hosts that clients are told who come by IPv6, where they are others.
     pub ipv6_hosts: BTreeMap<NodePlace, String>,
+    /// For each node with a plaintext and a TLS port: its address with the port that nodes do not use, and the port that
+    /// they do use. A tool passes the ports of its own connection type to MIGRATE, which connects like the bus.
+    pub migrate_ports: BTreeMap<HostPort, u16>,
     /// The node whose replica this is; `None` for a primary.
     pub primary: Option<NodePlace>,
     /// Too much of the cluster is missing: it serves nobody, or reads alone.
@@ -193,6 +197,7 @@ impl Default for Routes {
             held: SlotSet::default(),
             nodes: Vec::new(),
             ipv6_hosts: BTreeMap::new(),
+            migrate_ports: BTreeMap::new(),
             primary: None,
             is_down: true,
         }

@@ -1,8 +1,12 @@
 //! Scenarios: real machines on a network by hand.
 
+mod addresses;
+mod bus_input;
 mod commands;
+mod dialects;
 mod files;
 mod net;
+mod repair;
 mod transfers;
 
 use net::Net;

@@ -20,7 +20,7 @@ mod read;
 mod tests;
 mod write;
 
-pub use extension::Extension;
+pub use extension::{Dialect, Extension};
 pub use flags::{Flags, Marks};
 pub use read::{Broken, Frame, frame};
 

@@ -7,10 +7,10 @@
 //! AUTH and SELECT are answered before any key is sent: a key must not land in another database than the
 //! one that was asked for. So is INFO, if a key has another form for Valkey 9.
 
-use base::Millis;
 use base::lock::{Mutex, Rank};
+use base::{HostPort, Millis};
 use engine::Node;
-use engine::migration::{Delivery, Migration, Parcel, Target};
+use engine::migration::{Delivery, Migration, Parcel};
 use engine::pipeline::Worker;
 use rdb::payload;
 use std::collections::HashMap;
@@ -179,7 +179,9 @@ impl Connections {
         let encryption = node.settings.tls_cluster.get().then(|| node.tls.connector()).transpose();
         let Ok(encryption) = encryption else { return Delivery::failed(CONNECTING) };
         let target = &migration.target;
-        let peer = (target.host.clone(), target.port, target.login.clone());
+        let named = HostPort::new(target.host.clone(), target.port);
+        let port = node.slots.routes().migrate_ports.get(&named).copied().unwrap_or(target.port);
+        let peer = (named.host, port, target.login.clone());
         // The other node of a cluster does not own the slot yet.
         let verb: &[u8] = if node.slots.is_on() { b"RESTORE-ASKING" } else { b"RESTORE" };
         let known = self.open.remove(&peer);
@@ -212,7 +214,7 @@ impl Connections {
         let timeout = Some(Duration::from_millis(target.timeout.0));
         let mut kept = match kept {
             Some(kept) => kept,
-            None => connect(target, timeout, encryption)?,
+            None => connect(peer, timeout, encryption)?,
         };
         let client = &mut kept.client;
         client.set_timeout(timeout).map_err(|error| writing(&error))?;
@@ -257,11 +259,11 @@ impl Connections {
 }
 
 fn connect(
-    target: &Target,
+    (host, port, _): &Peer,
     timeout: Option<Duration>,
     encryption: Option<&Connector>,
 ) -> Result<Kept, Failure> {
-    let address = Address::tcp(&*target.host, target.port);
+    let address = Address::tcp(&**host, *port);
     let encryption = encryption.map(|connector| (connector, None));
     let client = Client::connect_over(&address, timeout, encryption).map_err(|error| {
         // Without an error of the system, the name could not be resolved.

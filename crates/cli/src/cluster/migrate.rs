@@ -10,7 +10,14 @@ use super::node::{Node, Refusal};
 use super::nodes::Cluster;
 use super::progress::Progress;
 use crate::session::Ended;
+use base::{Millis, clock};
 use resp::Value;
+use std::thread::sleep;
+use std::time::Duration;
+
+/// How long MIGRATE is repeated while the cluster is down, and the interval between attempts.
+const DOWN_TIMEOUT: Millis = Millis(10_000);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Moves all keys of a slot.
 pub(super) fn keys(
@@ -66,7 +73,7 @@ fn some(
 ) -> Result<(), Ended> {
     let mut replaces = false;
     let request = request(manager, &cluster[one.to], keys, replaces);
-    match cluster[one.from].ask(&request) {
+    match ask_when_up(&mut cluster[one.from], &request) {
         Ok(_) => return Ok(()),
         Err(Refusal::Reply(text)) if text.contains("BUSYKEY") => {
             manager.say(Tone::Warning, "\n*** Target key exists")?;
@@ -89,7 +96,25 @@ fn some(
         }
     }
     let request = self::request(manager, &cluster[one.to], keys, replaces);
-    manager.ask(&mut cluster[one.from], &request).map(drop)
+    let source = &mut cluster[one.from];
+    ask_when_up(source, &request).map(drop).map_err(|refusal| manager.refused(source, &refusal))
+}
+
+/// Sends MIGRATE, and repeats it while the source or the target reports the cluster as down, as a node can for a moment after
+/// `fix` has reassigned a slot.
+fn ask_when_up(source: &mut Node, request: &[Vec<u8>]) -> Result<Value, Refusal> {
+    let deadline = clock::monotonic() + DOWN_TIMEOUT;
+    loop {
+        match source.ask(request) {
+            Err(Refusal::Reply(text))
+                if text.contains("CLUSTERDOWN The cluster is down")
+                    && clock::monotonic() < deadline =>
+            {
+                sleep(RETRY_INTERVAL);
+            }
+            reply => return reply,
+        }
+    }
 }
 
 fn request(manager: &Manager, to: &Node, keys: &[&[u8]], replaces: bool) -> Vec<Vec<u8>> {

@@ -18,22 +18,22 @@ pub(super) fn slot(word: &[u8]) -> Result<u16, Refusal> {
 impl Cluster {
     pub(super) fn add_slots(&mut self, request: &Request<'_>) -> Done {
         let slots = self.unowned(&single(request)?)?;
-        Ok(self.gain(&slots))
+        Ok(self.gain(request.now, &slots))
     }
 
     pub(super) fn add_slot_ranges(&mut self, request: &Request<'_>) -> Done {
         let slots = self.unowned(&ranges(request, "addslotsrange")?)?;
-        Ok(self.gain(&slots))
+        Ok(self.gain(request.now, &slots))
     }
 
     pub(super) fn remove_slots(&mut self, request: &Request<'_>) -> Done {
         let slots = self.owned(&single(request)?)?;
-        Ok(self.free(&slots))
+        Ok(self.free(request, &slots))
     }
 
     pub(super) fn remove_slot_ranges(&mut self, request: &Request<'_>) -> Done {
         let slots = self.owned(&ranges(request, "delslotsrange")?)?;
-        Ok(self.free(&slots))
+        Ok(self.free(request, &slots))
     }
 
     pub(super) fn flush_slots(&mut self, request: &Request<'_>) -> Done {
@@ -41,7 +41,7 @@ impl Cluster {
             return Err("DB must be empty to perform CLUSTER FLUSHSLOTS.".to_owned());
         }
         let all = self.myself.slots.clone();
-        Ok(self.free(&all))
+        Ok(self.free(request, &all))
     }
 
     fn unowned(&self, wanted: &[u16]) -> Result<SlotSet, Refusal> {
@@ -70,7 +70,7 @@ impl Cluster {
         Ok(slots)
     }
 
-    fn gain(&mut self, slots: &SlotSet) -> Value {
+    fn gain(&mut self, now: Millis, slots: &SlotSet) -> Value {
         let is_first = self.myself.slots.is_empty();
         if is_first && self.peers.values().any(|peer| !peer.is_primary()) {
             self.myself.takes_replicas = true;
@@ -78,19 +78,26 @@ impl Cluster {
         self.myself.slots = self.myself.slots.or(slots);
         self.unclaimed = self.unclaimed.without(slots);
         self.moves.retain(|&slot, one| !matches!(one, Move::From(_)) || !slots.contains(slot));
-        self.map_changed()
+        self.map_changed(now)
     }
 
-    fn free(&mut self, slots: &SlotSet) -> Value {
+    fn free(&mut self, request: &Request<'_>, slots: &SlotSet) -> Value {
+        let own = slots.and(&self.myself.slots);
+        let with_keys = own.iter().filter(|&slot| request.keys.count(slot) > 0).collect();
+        self.note_unassigned(request.now, &with_keys);
         for node in self.nodes_mut() {
             node.slots = node.slots.without(slots);
         }
         self.unclaimed = self.unclaimed.without(slots);
         self.moves.retain(|&slot, one| !matches!(one, Move::To(_)) || !slots.contains(slot));
-        self.map_changed()
+        self.map_changed(request.now)
     }
 
-    fn map_changed(&mut self) -> Value {
+    fn map_changed(&mut self, now: Millis) -> Value {
+        // Tools send MIGRATE right after they have covered a slot again; they do not wait for the next tick.
+        if !self.is_up() {
+            self.judge_cluster(now);
+        }
         self.changed(Unsaved::Promises);
         self.duty_changed();
         ok()
@@ -99,7 +106,7 @@ impl Cluster {
     /// `SETSLOT slot MIGRATING|IMPORTING|NODE id`, or `SETSLOT slot STABLE`.
     pub(super) fn set_slot(&mut self, request: &Request<'_>) -> Done {
         if !self.myself.is_primary() {
-            return Err("You can use SETSLOT only with masters.".to_owned());
+            return Err("Please use SETSLOT only with masters.".to_owned());
         }
         for (imports, what) in [(true, "import"), (false, "export")] {
             if self.transfers.under_way(imports).next().is_some() {
@@ -132,7 +139,7 @@ impl Cluster {
             return Err("Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"
                 .to_owned());
         }
-        let reply = self.map_changed();
+        let reply = self.map_changed(request.now);
         let id = self.myself.id;
         self.tell_news_to(request.now, |peer| peer.follows(id));
         Ok(reply)
@@ -160,46 +167,39 @@ impl Cluster {
         if was_mine && !is_me {
             self.left.insert(slot);
         }
-        // A slot that stays here, with keys, is still on its way.
-        let stays = was_mine && is_me && request.keys.count(slot) > 0;
+        // The slot stays open while this node has keys of it, unless the command completes an import.
+        let stays = (was_mine || !is_me) && request.keys.count(slot) > 0;
         let ended = if stays { None } else { self.moves.remove(&slot) };
-        let is_bare = was_mine && !is_me && self.myself.slots.is_empty();
-        if is_bare && !self.settings.replicas_may_move {
-            self.tell_bare(owner);
-        } else if is_bare {
-            self.log(
-                Level::Notice,
-                format!(
-                    "Configuration change detected. Reconfiguring myself as a replica of {owner}"
-                ),
-            );
-            self.follow(request.now, owner);
+        if was_mine && !is_me && self.myself.slots.is_empty() {
+            self.leave_last_slot(request.now, owner);
         }
         let has_come = is_me && matches!(ended, Some(Move::From(_)));
         // Without votes: should two nodes come to the same epoch, `part_epochs` parts them.
-        if has_come && self.claim_anew(request.now) {
-            self.log(Level::Notice, format!("configEpoch updated after importing slot {slot}"));
+        if has_come {
+            if self.claim_anew() {
+                self.log(Level::Notice, format!("configEpoch updated after importing slot {slot}"));
+            }
+            self.tell_news(request.now);
         }
         Ok(())
     }
 
     /// Puts this node's slots under the highest epoch of all, unless they are. Says whether they were not.
-    fn claim_anew(&mut self, now: Millis) -> bool {
+    fn claim_anew(&mut self) -> bool {
         let highest = self.nodes().map(|node| node.epoch).fold(self.current_epoch, u64::max);
         let is_due = self.myself.epoch == 0 || self.myself.epoch != highest;
         if is_due {
             self.current_epoch = highest;
-            self.raise_epoch(now);
+            self.take_next_epoch();
             let epoch = self.myself.epoch;
             self.log(Level::Notice, format!("New configEpoch set to {epoch}"));
-        } else {
-            self.tell_news(now);
         }
         is_due
     }
 
     pub(super) fn bump_epoch(&mut self, now: Millis) -> Value {
-        let word = if self.claim_anew(now) { "BUMPED" } else { "STILL" };
+        let word = if self.claim_anew() { "BUMPED" } else { "STILL" };
+        self.broadcast_later(now);
         Value::Simple(format!("{word} {}", self.myself.epoch).into_bytes())
     }
 
@@ -225,7 +225,7 @@ impl Cluster {
             Level::Warning,
             format!("configEpoch set to {epoch} via CLUSTER SET-CONFIG-EPOCH"),
         );
-        Ok(self.map_changed())
+        Ok(self.map_changed(request.now))
     }
 }
 

@@ -101,7 +101,7 @@ impl Cluster {
     }
 
     /// The port of a node for clients like this one, if there is one.
-    fn port_for(&self, node: &Node, asker: &Client) -> u16 {
+    pub(crate) fn port_for(&self, node: &Node, asker: &Client) -> u16 {
         let (plain, encrypted) = self.client_ports(node);
         let (wanted, other) =
             if asker.is_encrypted { (encrypted, plain) } else { (plain, encrypted) };

@@ -230,6 +230,12 @@ impl Cluster {
         if owner.is_none_or(|owner| !slots.without(&owner.slots).is_empty()) {
             return Err("Target node does not agree about current slot ownership".to_owned());
         }
+        // The keys are staged in a hidden database, which a Redis or Valkey replica would not have.
+        let is_foreign = |replica: &&Node| replica.heard.is_some() && !replica.knows_moves;
+        if let Some(replica) = self.replicas(self.myself.id).find(is_foreign) {
+            let id = replica.id;
+            return Err(format!("Replica {id} of the target node is not a Redoubt node"));
+        }
         let others = self.transfers.known.iter().filter(|one| one.is_import && one.name != name);
         let others: Vec<&Transfer> = others.filter(|one| one.slots.meets(&slots)).collect();
         if others.iter().any(|one| !one.phase.is_last()) {

@@ -66,7 +66,7 @@ fn refusals_have_the_texts_of_stock() {
     let primary = net.id(0);
     for (line, expected) in [
         (format!("forget {primary}"), "Can't forget my master!"),
-        ("setslot 1 stable".to_owned(), "You can use SETSLOT only with masters."),
+        ("setslot 1 stable".to_owned(), "Please use SETSLOT only with masters."),
     ] {
         assert_eq!(net.answer(3, &line), format!("ERR {expected}"), "{line}");
     }

@@ -136,3 +136,46 @@ fn a_restarted_node_is_who_it_was() {
     assert_eq!((0..6).map(|host| net.id(host)).collect::<Vec<_>>(), before);
     assert!(net.machine(3).followed().is_some());
 }
+
+/// Both files were written by a replica of the primary described in `tests/packets/README.md`.
+#[test]
+fn files_of_redis_8_and_valkey_9_load() {
+    for (text, client_ips, client_ports) in [
+        (include_str!("../../tests/files/redis-8.8.conf"), ["", ""], [0, 0]),
+        (
+            include_str!("../../tests/files/valkey-9.1.conf"),
+            ["192.0.2.7", "2001:db8::7"],
+            [6380, 6381],
+        ),
+    ] {
+        let renamed = text.replace("master", "primary").replace("slave", "replica");
+        for text in [text, &renamed, &reopened(text)] {
+            let remembered = read(text).unwrap().unwrap();
+            let primary = remembered.peers.values().next().unwrap();
+            assert!(remembered.myself.follows(primary.id) && !remembered.had_secret);
+            assert_eq!((&*primary.host_name, &*primary.human_name), ("a.example", "alpha"));
+            assert_eq!(primary.slots.to_string(), "0-16383");
+            assert_eq!(primary.client_ips, client_ips);
+            assert_eq!(primary.client_ports, client_ports);
+        }
+    }
+}
+
+#[test]
+fn an_internal_secret_that_an_earlier_release_stored_is_removed() {
+    let secret = "1c4df87048003bb78275480d37ecc75c639db1db";
+    for fields in [
+        format!(",,client-ipv4={secret}"),
+        format!(",b.example,shard-id={ME},nodename=b,client-ipv4={secret}"),
+        format!(",,client-ipv4={secret},client-ipv6={secret},client-tcp-port=1"),
+    ] {
+        let text = format!(
+            "{ME} 127.0.0.1:7000@17000 myself,slave {OTHER} 0 0 1 connected\n\
+             {OTHER} 127.0.0.1:7001@17001{fields} master - 0 0 1 connected 0-16383\n"
+        );
+        assert!(read(&text).unwrap().unwrap().had_secret);
+        let saved = reopened(&text);
+        assert!(saved.contains("127.0.0.1:7001@17001") && !saved.contains(secret), "{saved}");
+        assert!(!read(&text.replace(":7001@", ":x@")).unwrap_err().contains(secret));
+    }
+}

@@ -31,6 +31,8 @@ pub(super) struct Host {
     pub(super) log: Vec<String>,
     /// What it has sent, by kind.
     pub(super) sent: Vec<u16>,
+    /// The address of its network interface.
+    pub(super) local_ip: &'static str,
     settings: Settings,
     silence: Option<Millis>,
     /// Whose data it has had.
@@ -121,6 +123,7 @@ impl Net {
                 published: Vec::new(),
                 log: Vec::new(),
                 sent: Vec::new(),
+                local_ip: "127.0.0.1",
                 settings,
                 silence: None,
                 data_of: None,
@@ -323,6 +326,9 @@ impl Net {
                     }
                 }
                 Action::Duty => {
+                    if let Some(machine) = &mut place.machine {
+                        machine.settle_stranded(now, &place.keys);
+                    }
                     let holds = place.machine.as_ref().is_some_and(Cluster::holds_writes);
                     if holds != place.is_paused {
                         place.is_paused = holds;
@@ -358,11 +364,12 @@ impl Net {
                 if self.is_cut(from.host, to) {
                     return;
                 }
+                let (peer_ip, own_ip) = (self.hosts[from.host].local_ip, self.hosts[to].local_ip);
                 let Some(machine) = &mut self.hosts[to].machine else {
                     self.plan(Event::Closed(from));
                     return;
                 };
-                let link = machine.handle_accepted(now, "127.0.0.1", "127.0.0.1");
+                let link = machine.handle_accepted(now, peer_ip, own_ip);
                 let end = End { host: to, link };
                 self.ends.insert(from, end);
                 self.ends.insert(end, from);

@@ -502,3 +502,12 @@ fn refusals_have_the_texts_of_valkey() {
     net.ok(0, &set_slot);
     assert_eq!(net.answer(0, &line), "ERR Slots are being manually migrated");
 }
+
+#[test]
+fn a_target_with_a_redis_replica_refuses_an_atomic_migration() {
+    let mut net = Net::cluster(3, 3);
+    let (source, replica) = (net.id(0), net.id(4));
+    net.machine(1).peers.get_mut(&replica).unwrap().knows_moves = false;
+    let reply = net.answer(1, &format!("receiveslots {} {source} 0 9", "c".repeat(40)));
+    assert_eq!(reply, format!("ERR Replica {replica} of the target node is not a Redoubt node"));
+}

@@ -1,18 +1,49 @@
 //! What a greeting says beyond its gossip. Each extension is
 //!
 //!     u32 length of all of it, a multiple of 8   u16 type   u16 zero   data, padded with zeros
+//!
+//! Redis and Valkey agree on types 0 to 3 and number the later types independently:
+//!
+//! | type | Redis 8 | Valkey 9 and Redoubt |
+//! |---|---|---|
+//! | 4 | the cluster's internal secret | IPv4 address for clients |
+//! | 5 | | IPv6 address for clients |
+//! | 6, 7 | | plaintext and TLS port for clients |
+//!
+//! The secret authenticates a client on every Redis node, past all ACL rules. The parser discards it, so it cannot reach a
+//! reply, a file or the log. Valkey's types must not be sent to Redis either, which would adopt the address as its secret.
+//!
+//! Sources: redis/redis#13763, valkey-io/valkey#736, and the messages in `tests/packets`.
 
-use super::NAME_BYTES_MAX;
 use super::read::Input;
+use super::{Flags, NAME_BYTES_MAX};
 use crate::moves::Move;
 use crate::slots::SLOTS;
 use base::NodeId;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// The type of [`Extension::Moves`], far from those that others count on with.
 const MOVES: u16 = 0x5244;
 
 /// The bytes before an extension's data.
 const HEAD_BYTES: usize = 8;
+
+/// The numbering of extension types above 3.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// The numbering of Redis. Also assumed for Valkey 7.2, which has no such types.
+    Redis,
+    /// The numbering of Valkey 8 and later, which Redoubt uses too.
+    Valkey,
+}
+
+impl Dialect {
+    /// The dialect of a sender with these header flags. Valkey added [`Flags::LIGHT`] in the same release as its own
+    /// extension types, and Redis never sets it.
+    pub fn of(flags: Flags) -> Dialect {
+        if flags.has(Flags::LIGHT) { Dialect::Valkey } else { Dialect::Redis }
+    }
+}
 
 /// One of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,16 +62,16 @@ pub enum Extension {
     /// The shard of the sender.
     Shard(NodeId),
     /// The sender's IPv4 address for clients.
-    ClientIpv4(String),
+    ClientIpv4(Ipv4Addr),
     /// The sender's IPv6 address for clients.
-    ClientIpv6(String),
+    ClientIpv6(Ipv6Addr),
     /// The sender's port for clients without TLS.
     ClientPort(u16),
     /// The sender's port for clients with TLS.
     ClientTlsPort(u16),
     /// The slots of the sender that are on their way. Nodes of other makes are not told it.
     Moves(Vec<(u16, Move)>),
-    /// One of a type that this node does not know.
+    /// An extension that this node does not use. Its data is discarded.
     Unknown(u16),
 }
 
@@ -51,7 +82,7 @@ impl Extension {
     }
 
     /// Takes the next one; `None` if its bytes are none.
-    pub(super) fn read(input: &mut Input<'_>) -> Option<Extension> {
+    pub(super) fn read(input: &mut Input<'_>, dialect: Dialect) -> Option<Extension> {
         let len = usize::try_from(input.u32()?).ok()?;
         let kind = input.u16()?;
         input.u16()?;
@@ -64,8 +95,9 @@ impl Extension {
             1 => Extension::HumanName(data.name()),
             2 => Extension::Forgotten { id: data.id()?, seconds: data.u64()? },
             3 => Extension::Shard(data.id()?),
-            4 => Extension::ClientIpv4(data.name()),
-            5 => Extension::ClientIpv6(data.name()),
+            _ if dialect == Dialect::Redis => Extension::Unknown(kind),
+            4 => data.name().parse().map_or(Extension::Unknown(kind), Extension::ClientIpv4),
+            5 => data.name().parse().map_or(Extension::Unknown(kind), Extension::ClientIpv6),
             6 => Extension::ClientPort(data.u16()?),
             7 => Extension::ClientTlsPort(data.u16()?),
             MOVES => Extension::Moves(read_moves(data)),
@@ -81,8 +113,8 @@ impl Extension {
                 (2, [id.as_str().as_bytes(), &seconds.to_be_bytes()].concat())
             }
             Extension::Shard(id) => (3, id.as_str().into()),
-            Extension::ClientIpv4(ip) => (4, terminated(ip)),
-            Extension::ClientIpv6(ip) => (5, terminated(ip)),
+            Extension::ClientIpv4(ip) => (4, terminated(&ip.to_string())),
+            Extension::ClientIpv6(ip) => (5, terminated(&ip.to_string())),
             Extension::ClientPort(port) => (6, port.to_be_bytes().into()),
             Extension::ClientTlsPort(port) => (7, port.to_be_bytes().into()),
             Extension::Moves(moves) => (MOVES, moves.iter().flat_map(written).collect()),

@@ -1,9 +1,9 @@
 //! Reading: from bytes to messages.
 
 use super::{
-    ADDRESS_BYTES, Address, Body, Extension, Flags, GOSSIP_BYTES, Gossip, Greeting, HEADER_BYTES,
-    Header, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, Marks, Message, NAME_BYTES_MAX,
-    Publication, SIGNATURE, VERSION,
+    ADDRESS_BYTES, Address, Body, Dialect, Extension, Flags, GOSSIP_BYTES, Gossip, Greeting,
+    HEADER_BYTES, Header, LIGHT, LIGHT_HEADER_BYTES, MESSAGE_BYTES_MAX, Marks, Message,
+    NAME_BYTES_MAX, Publication, SIGNATURE, VERSION,
 };
 use crate::slots::{SET_BYTES, SlotSet};
 use base::NodeId;
@@ -102,8 +102,8 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
         for _ in 0..entries {
             told.extend(gossip(Input::new(input.take(GOSSIP_BYTES)?)));
         }
-        let extensions =
-            (0..extensions).map(|_| Extension::read(input)).collect::<Option<Vec<_>>>()?;
+        let extensions = (0..extensions).map(|_| Extension::read(input, Dialect::of(flags)));
+        let extensions = extensions.collect::<Option<Vec<_>>>()?;
         Some(Body::Greeting { kind, gossip: told, extensions })
     };
     let body = match kind {

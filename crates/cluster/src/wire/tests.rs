@@ -122,7 +122,10 @@ fn bodies() -> impl Strategy<Value = Body> {
         "[a-z]{0,40}".prop_map(Extension::HumanName),
         (ids(), any::<u64>()).prop_map(|(id, seconds)| Extension::Forgotten { id, seconds }),
         ids().prop_map(Extension::Shard),
-        (6u16..0x5000).prop_map(Extension::Unknown),
+        any::<std::net::Ipv4Addr>().prop_map(Extension::ClientIpv4),
+        any::<std::net::Ipv6Addr>().prop_map(Extension::ClientIpv6),
+        any::<u16>().prop_map(Extension::ClientPort),
+        (8u16..0x5000).prop_map(Extension::Unknown),
     ];
     let kinds = prop_oneof![Just(Greeting::Ping), Just(Greeting::Pong), Just(Greeting::Meet)];
     let bytes = || vec(any::<u8>(), 0..50);
@@ -147,6 +150,7 @@ fn bodies() -> impl Strategy<Value = Body> {
 proptest! {
     #[test]
     fn what_is_written_is_read(header in headers(), body in bodies()) {
+        let header = Header { flags: header.flags | Flags::LIGHT, ..header };
         let message = Message::Full(Box::new(header), body);
         prop_assert_eq!(whole(&message.to_bytes()), message);
     }

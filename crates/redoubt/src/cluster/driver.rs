@@ -3,7 +3,7 @@
 use super::links::Links;
 use super::movers::Movers;
 use super::slot_keys::SlotKeys;
-use super::{Shared, unsaved};
+use super::{Counts, Shared, unsaved};
 use crate::wake::{self, Watch};
 use ::cluster::{Action, Level};
 use base::{Millis, Offset, clock};
@@ -130,6 +130,8 @@ impl Driver<'_> {
         } else {
             self.shared.take_up_routes();
         }
+        let keys = Counts(&self.shared.node);
+        self.shared.machine.lock().settle_stranded(clock::monotonic(), &keys);
         self.keys.tend();
     }
 
@@ -162,6 +164,7 @@ impl Driver<'_> {
                 self.links.tend(link, *ready);
             }
         }
+        self.links.connect_resolved();
         self.links.close_late();
     }
 }

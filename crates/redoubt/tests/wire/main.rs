@@ -10,6 +10,7 @@ const IO_BACKEND: &str = "epoll";
 mod backup;
 mod closing;
 mod cluster;
+mod cluster_admin;
 mod databases;
 mod debugger;
 mod doctor;

@@ -1,0 +1,116 @@
+//! Keeps the keys of a slot safe while a tool repairs an interrupted key-by-key migration.
+//!
+//! A primary that loses a slot normally deletes its keys. But `redis-cli --cluster fix` first makes the node with the most
+//! keys the owner under a new epoch (DELSLOTS, ADDSLOTS, BUMPEPOCH), and only then fetches the keys of the other node. If
+//! the claim arrives before the tool does, that node holds the only copy of those keys.
+//!
+//! Such a slot is *stranded* until the driver has counted its keys ([`Cluster::settle_stranded`]). Without keys, it is lost
+//! like any other. With keys, it is marked as importing from the new owner, so that `--cluster check` reports it and
+//! `--cluster fix` moves them.
+//!
+//! Invariant: a stranded slot is in neither `lost` nor `left`, so its keys also survive a restart.
+
+use crate::action::Level;
+use crate::machine::{Cluster, Unsaved};
+use crate::moves::Move;
+use crate::settings::KeyCounts;
+use crate::slots::SlotSet;
+use base::{Millis, NodeId};
+
+/// How long the broadcast after BUMPEPOCH waits, so that the tool reaches the previous owner first even if that node no longer
+/// marks the slot as migrating. Redis 7.0 does not broadcast it at all.
+const BROADCAST_DELAY: Millis = Millis(500);
+
+/// The state of repairs at this node.
+#[derive(Debug, Default)]
+pub(crate) struct Repair {
+    /// Slots that other primaries have taken and whose keys have not been counted yet.
+    stranded: SlotSet,
+    /// Slots that DELSLOTS removed from this node while they had keys. An importing node that sees the gap before ADDSLOTS
+    /// takes the slot.
+    unassigned: SlotSet,
+    /// When `unassigned` is cleared.
+    unassigned_until: Millis,
+    /// When the epoch from BUMPEPOCH is broadcast.
+    broadcast_at: Option<Millis>,
+}
+
+impl Cluster {
+    /// Records that DELSLOTS removes `slots` from this node, which has keys in them.
+    pub(crate) fn note_unassigned(&mut self, now: Millis, slots: &SlotSet) {
+        self.repair.unassigned = self.repair.unassigned.or(slots);
+        self.repair.unassigned_until = now + self.settings.node_timeout;
+    }
+
+    /// Schedules the broadcast of the epoch that BUMPEPOCH has set.
+    pub(crate) fn broadcast_later(&mut self, now: Millis) {
+        self.repair.broadcast_at.get_or_insert(now + BROADCAST_DELAY);
+    }
+
+    /// Runs the timers of this module.
+    pub(crate) fn tend_repair(&mut self, now: Millis) {
+        if now >= self.repair.unassigned_until {
+            self.repair.unassigned = SlotSet::default();
+        }
+        if self.repair.broadcast_at.take_if(|at| now >= *at).is_some() {
+            self.tell_news(now);
+        }
+    }
+
+    /// Marks as stranded those of the `lost` slots of which `claimant` may lack keys, and returns them.
+    pub(crate) fn strand(&mut self, claimant: NodeId, lost: &SlotSet) -> SlotSet {
+        if lost.is_empty() || !self.myself.is_primary() {
+            return SlotSet::default();
+        }
+        // A node that takes all remaining slots, and is not their target, is a promoted replica with all keys.
+        let has_other_slots = !self.myself.slots.is_empty();
+        let migrating = self.moves.iter().filter(|(_, one)| match one {
+            Move::To(target) => has_other_slots || *target == claimant,
+            Move::From(_) => false,
+        });
+        let mut at_risk: SlotSet = migrating.map(|(&slot, _)| slot).collect();
+        if has_other_slots {
+            at_risk = at_risk.or(&self.repair.unassigned);
+        }
+        // An atomic migration has copied all keys before it grants the slots.
+        let stranded = at_risk.and(lost).without(&self.granted_up_to(u64::MAX));
+        self.repair.stranded = self.repair.stranded.or(&stranded);
+        stranded
+    }
+
+    /// Decides what happens to the stranded slots. The driver calls this once the server no longer accepts writes to them.
+    pub fn settle_stranded(&mut self, now: Millis, keys: &dyn KeyCounts) {
+        let stranded = std::mem::take(&mut self.repair.stranded);
+        if stranded.is_empty() || !self.myself.is_primary() {
+            return;
+        }
+        let (mut empty, mut last_owner) = (SlotSet::default(), None);
+        for slot in stranded.iter() {
+            let owner = self.peers.values().find(|peer| peer.slots.contains(slot));
+            // Otherwise a command has unassigned the slot or returned it to this node since.
+            let Some(owner) = owner.map(|owner| owner.id) else { continue };
+            let count = keys.count(slot);
+            if count == 0 {
+                empty.insert(slot);
+                last_owner = Some(owner);
+                continue;
+            }
+            self.moves.insert(slot, Move::From(owner));
+            let text = format!(
+                "Node {owner} took over slot {slot} while {count} of its keys are still on this node. Marking the slot \
+                 as importing; run --cluster fix to move the keys"
+            );
+            self.log(Level::Warning, text);
+        }
+        self.lose_slots(&empty);
+        let is_bare = self.myself.slots.is_empty() && self.moves.is_empty();
+        if let Some(owner) = last_owner.filter(|_| is_bare) {
+            self.leave_last_slot(now, owner);
+        }
+        self.changed(Unsaved::Promises);
+        self.duty_changed();
+        let id = self.myself.id;
+        self.tell_news_to(now, |peer| peer.follows(id));
+        self.finish();
+    }
+}

@@ -1,0 +1,121 @@
+//! The commands of `redis-cli --cluster fix`, with the bus faster than the tool.
+
+use super::net::Net;
+use super::{agree, marks};
+
+/// A cluster in which the migration of slot 7 from node 0 to node 1 was interrupted.
+fn interrupted(keys_at_source: usize) -> Net {
+    let mut net = Net::cluster(3, 3);
+    interrupt(&mut net, keys_at_source);
+    net
+}
+
+fn interrupt(net: &mut Net, keys_at_source: usize) {
+    let (source, target) = (net.id(0), net.id(1));
+    net.ok(1, &format!("setslot 7 importing {source}"));
+    net.ok(0, &format!("setslot 7 migrating {target}"));
+    net.hosts[0].keys.insert(7, keys_at_source);
+    net.hosts[1].keys.insert(7, 70);
+}
+
+/// Makes `host` the owner of slot 7, as the tool does.
+fn claim(net: &mut Net, host: usize) {
+    for line in ["setslot 7 stable", "delslots 7", "addslots 7"] {
+        net.ok(host, line);
+    }
+    net.answer(host, "bumpepoch");
+}
+
+#[track_caller]
+fn assert_keys_retained(net: &mut Net, owner: usize) {
+    assert!(net.machine(owner).own_slots().contains(7));
+    assert!(net.machine(0).take_lost().is_empty());
+    assert!(net.machine(0).followed().is_none());
+    assert_eq!(marks(net, 0), format!("[7-<-{}]", net.id(owner)));
+}
+
+#[test]
+fn a_source_retains_its_keys_when_another_node_claims_the_migrating_slot() {
+    for owner in [1, 2] {
+        let mut net = interrupted(30);
+        claim(&mut net, owner);
+        net.run(2_000);
+        assert_keys_retained(&mut net, owner);
+        let id = net.id(owner);
+        net.ok(0, &format!("setslot 7 node {id}"));
+        assert_keys_retained(&mut net, owner);
+    }
+}
+
+#[test]
+fn the_retained_keys_survive_a_restart_and_a_failover() {
+    let mut net = interrupted(30);
+    let target = net.id(1);
+    net.ok(1, &format!("setslot 7 node {target}"));
+    net.run(1_000);
+    net.kill(0);
+    net.start(0);
+    net.machine(0).handle_loaded(&[7].into_iter().collect());
+    net.wait(6_000, |net| agree(net, &[0, 1, 2, 3, 4, 5]));
+    assert_keys_retained(&mut net, 1);
+    net.ok(3, "failover");
+    net.wait(2_000, |net| net.machine(3).followed().is_none());
+    assert!(net.machine(3).take_lost().is_empty());
+    assert_eq!(marks(&mut net, 3), format!("[7-<-{target}]"));
+}
+
+#[test]
+fn a_source_that_loses_its_last_slot_becomes_a_replica_only_without_keys() {
+    for keys in [30, 0] {
+        let mut net = Net::new(2);
+        net.ok(0, "addslots 7");
+        net.ok(1, "addslotsrange 0 6 8 16383");
+        net.ok(1, "meet 127.0.0.1 7000");
+        net.wait(10_000, |net| agree(net, &[0, 1]));
+        interrupt(&mut net, keys);
+        claim(&mut net, 1);
+        net.run(2_000);
+        if keys == 0 {
+            assert!(net.machine(0).followed().is_some());
+        } else {
+            assert_keys_retained(&mut net, 1);
+        }
+    }
+}
+
+#[test]
+fn an_owner_retains_its_keys_if_the_target_takes_the_slot_between_delslots_and_addslots() {
+    let mut net = interrupted(90);
+    net.ok(0, "setslot 7 stable");
+    net.ok(0, "delslots 7");
+    net.wait(1_000, |net| net.machine(1).own_slots().contains(7));
+    net.ok(0, "addslots 7");
+    net.run(1_000);
+    assert_keys_retained(&mut net, 1);
+}
+
+#[test]
+fn bumpepoch_leaves_the_tool_time_to_reach_the_previous_owner() {
+    let mut net = interrupted(30);
+    net.ok(0, "setslot 7 stable");
+    for line in ["setslot 7 stable", "delslots 7", "addslots 7"] {
+        net.ok(1, line);
+    }
+    let sent = net.hosts[1].sent.len();
+    net.answer(1, "bumpepoch");
+    assert_eq!(net.hosts[1].sent.len(), sent);
+    net.run(700);
+    assert!(agree(&mut net, &[0, 1, 2, 3, 4, 5]));
+}
+
+#[test]
+fn a_node_serves_as_soon_as_a_command_has_covered_the_last_slot() {
+    let mut net = Net::cluster(3, 0);
+    let id = net.id(0);
+    for line in ["addslots 7", "addslotsrange 7 7", &format!("setslot 7 node {id}")] {
+        net.ok(0, "delslots 7");
+        net.wait(200, |net| !net.machine(0).is_up());
+        net.ok(0, line);
+        assert!(!net.machine(0).duty().routes.is_down, "{line}");
+    }
+}
