@@ -56,6 +56,16 @@ impl Cluster {
         (!ip.is_empty()).then(|| HostPort::new(ip, at.port))
     }
 
+    /// The address at which nodes reach the node that a redirection names, if it is a member of the cluster.
+    pub fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
+        let node = self.nodes().filter(|node| !node.address.ip.is_empty()).find(|node| {
+            let hosts = [node.ip_for(false), node.ip_for(true), &node.host_name];
+            let ports: [u16; 2] = self.client_ports(node).into();
+            hosts.contains(&announced.host.as_str()) && ports.contains(&announced.port)
+        })?;
+        Some(HostPort::new(node.address.ip.clone(), node.address.port))
+    }
+
     /// Whether writes stand still, for a replica that takes this node's place.
     pub fn holds_writes(&self) -> bool {
         self.yielding.is_some()

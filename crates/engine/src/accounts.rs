@@ -72,7 +72,7 @@ impl Accounts {
         // A change of users at this moment finds the connection afterwards, or has been made before.
         let users = self.users.lock();
         let user = users.default_user();
-        client.login.set(user, user.is_open());
+        client.login.switch(user, user.is_open(), None);
     }
 
     /// Logs a connection in; false if it may not be that user. `object` is what it has asked with.
@@ -84,7 +84,7 @@ impl Accounts {
     ) -> bool {
         let user = self.user(name).filter(|user| user.lets_in(password));
         if let Some(user) = &user {
-            client.login.set(user, true);
+            client.login.switch(user, true, Some(password));
         } else {
             let context = if is_queued { Context::Multi } else { Context::TopLevel };
             self.note(client, Entry::new(Refusal::Auth, context, object, name));
@@ -100,7 +100,7 @@ impl Accounts {
         // As in `admit`.
         let users = self.users.lock();
         if let Some(user) = users.first_on(&names) {
-            return client.login.set(user, true);
+            return client.login.switch(user, true, None);
         }
         drop(users);
         self.note(client, Entry::new(Refusal::Certificate, Context::TopLevel, b"", last));

@@ -72,7 +72,7 @@ pub struct ClientInfo {
     pub blocked: AtomicBool,
     pub waits_for_copies: AtomicBool,
     pub closing: AtomicBool,
-    /// It ends once it has been served again (`relay`).
+    /// It ends once it has been served again (`forward`).
     pub leaves: AtomicBool,
     pub no_evict: AtomicBool,
     pub no_touch: AtomicBool,

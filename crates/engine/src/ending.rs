@@ -11,9 +11,14 @@ impl Node {
         self.monitors.remove(session);
         self.tracking.end(&self.notes, session);
         transaction::unwatch(self, session);
-        if let Some(name) = session.imports.take()
-            && let Some(services) = self.services()
-        {
+        self.end_import(session);
+    }
+
+    /// Ends the slot import of a session, if it has one.
+    pub fn end_import(&self, session: &mut Session) {
+        let Some(name) = session.imports.take() else { return };
+        session.follows = false;
+        if let Some(services) = self.services() {
             services.import_ended(name);
         }
     }

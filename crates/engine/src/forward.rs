@@ -1,10 +1,23 @@
-//! Commands for keys that other nodes of a cluster serve, passed on to them (`cluster-forward`).
+//! Forwarded requests: another node runs the request, and the client receives the reply from this node.
 //!
-//! Clients that know nothing of clusters can then speak to any node. The connection waits, as if for a key, while the program
-//! has the answer fetched. A few commands take keys of several slots apart, and their answers are put together: each slot
-//! does its part at once, all of them together do not.
+//! A request is forwarded in three cases:
+//!
+//! - to the primary, by a replica with `replica-forward yes`;
+//! - to the new primary, between a switchover and the moment at which Sentinel announces it;
+//! - to the owner of its slot, by a cluster node with `cluster-forward yes`.
+//!
+//! The engine decides what is forwarded (`pipeline/forward.rs`) and describes it as a [`Forward`]. The server's forwarder
+//! ([`crate::Services::forward`]) does the I/O. Meanwhile the connection is blocked, and its session travels with the request.
+//!
+//! Invariants:
+//! - The request has passed this node's ACL check. Checks made during execution are the other node's job, which is given the
+//!   client's rules for them. If it cannot enforce them, a request with [`Forward::needs_remote_checks`] is not sent.
+//! - Commands that concern the connection or this node are never forwarded. The exception is SELECT in a transaction, which is
+//!   applied to the client's session afterwards.
 
 use crate::blocking::Waiting;
+use crate::login::Identity;
+use crate::session::Session;
 use resp::Value;
 use resp::reply::{Protocol, Writer};
 use std::sync::Arc;
@@ -12,70 +25,138 @@ use std::sync::Arc;
 /// A request on its way to other nodes.
 #[derive(Debug)]
 pub struct Forward {
-    /// Who waits for the answer.
+    /// The blocked client, with its database and protocol.
     pub waiting: Arc<Waiting>,
-    /// What is asked, slot by slot.
+    /// The client's user at the time of the request.
+    pub identity: Identity,
+    /// The requests to send: one, or one per slot.
     pub parts: Vec<Part>,
-    /// How the answers become one.
-    pub join: Join,
+    /// The request makes ACL checks during execution that the user could fail.
+    pub needs_remote_checks: bool,
+    /// The request may wait for a key indefinitely.
+    pub is_blocking: bool,
+    pub(crate) join: Join,
+    /// Each SELECT of a transaction: its position and its database.
+    pub(crate) selects: Vec<(usize, u32)>,
+    pub(crate) fallback: Fallback,
+    pub(crate) session: Box<Session>,
 }
 
-/// What the owner of one slot is asked.
+/// The node that runs a part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// This replica's primary.
+    Primary,
+    /// The owner of a slot.
+    Slot(u16),
+}
+
+/// What one node receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// The slot.
-    pub slot: u16,
-    /// The request as bytes, or several that follow each other.
+    /// The node that runs the part.
+    pub destination: Destination,
+    /// The encoded command, or the commands of a transaction followed by EXEC, without MULTI.
     pub request: Vec<u8>,
-    /// Answers that come before the one that counts.
-    pub skipped: usize,
-    /// Its answer may take long: the connection is its own.
-    pub blocks: bool,
+    /// The number of commands before EXEC, if the part is a transaction.
+    pub queued: Option<usize>,
 }
 
-/// How answers become one.
+/// A reply from another node.
+#[derive(Clone, Debug)]
+pub struct Reply {
+    /// The decoded reply.
+    pub value: Value,
+    /// The reply as it was received.
+    pub bytes: Vec<u8>,
+}
+
+/// The reason why a forwarded request has no reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Join {
-    /// There is one only.
-    Only,
-    /// All say OK.
-    Agreed,
-    /// They are counts.
+pub enum Failure {
+    /// The request did not run, because the other node cannot run it with the client's rights.
+    Refused,
+    /// The connection to the other node failed, with this message. The request may have run.
+    Connection(String),
+}
+
+/// What happens to a request after [`Failure::Refused`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Fallback {
+    /// Cluster: the client receives this redirection.
+    Redirect(String),
+    /// `replica-forward`: the replica handles the request itself, so a script that only reads still works.
+    RunLocally,
+    /// Switchover: the connection is closed once Sentinel has announced the new primary.
+    Disconnect,
+}
+
+/// How the replies to the parts are combined. Each slot's part is atomic; the whole is not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Join {
+    /// There is one reply, or all replies are OK.
+    Any,
+    /// The replies are counts.
     Sum,
-    /// Each has the elements that stand at these places.
-    Places(Vec<Vec<usize>>),
+    /// Each reply has the elements at these positions.
+    Positions(Vec<Vec<usize>>),
+}
+
+impl Reply {
+    /// An error reply.
+    pub fn error(text: &str) -> Reply {
+        let mut bytes = Vec::new();
+        Writer::new(&mut bytes, Protocol::Resp2).error(text);
+        Reply { value: Value::Error(text.as_bytes().to_vec()), bytes }
+    }
 }
 
 impl Forward {
-    /// The answer for the client, made of those to the parts, in their order.
-    pub fn answer(&self, mut answers: Vec<Value>) -> Vec<u8> {
-        let mut out = Vec::new();
-        let mut reply = Writer::new(&mut out, self.waiting.protocol);
-        if let Some(error) = answers.iter().find(|answer| answer.as_error().is_some()) {
-            reply.value(error);
-            return out;
+    /// Whether the request may change the database of the connection that runs it.
+    pub fn changes_database(&self) -> bool {
+        !self.selects.is_empty()
+    }
+
+    /// Whether the request is forwarded because of a switchover.
+    pub fn is_for_switchover(&self) -> bool {
+        self.fallback == Fallback::Disconnect
+    }
+
+    /// The database that the last successful SELECT of a transaction chose.
+    pub(crate) fn selected(&self, replies: &[Reply]) -> Option<u32> {
+        let results = replies.first()?.value.as_array()?;
+        let is_ok = |at: usize| results.get(at).is_some_and(|result| result.is_status("OK"));
+        self.selects.iter().rev().find(|(at, _)| is_ok(*at)).map(|(_, db)| *db)
+    }
+}
+
+impl Join {
+    /// The client's reply, given the replies to the parts in their order.
+    pub(crate) fn combine(&self, mut replies: Vec<Reply>, protocol: Protocol) -> Vec<u8> {
+        if let Some(at) = replies.iter().position(|reply| reply.value.is_error()) {
+            return replies.swap_remove(at).bytes;
         }
-        match &self.join {
-            Join::Only | Join::Agreed => reply.value(&answers.pop().unwrap_or(Value::Null)),
-            Join::Sum => reply.integer(answers.iter().filter_map(Value::as_integer).sum()),
-            Join::Places(places) => {
-                let mut elements = vec![Value::Null; places.iter().map(Vec::len).sum()];
-                for (answer, places) in answers.into_iter().zip(places) {
-                    let Value::Array(values) = answer else { continue };
-                    for (value, &place) in values.into_iter().zip(places) {
-                        if let Some(element) = elements.get_mut(place) {
+        let mut out = Vec::new();
+        let mut writer = Writer::new(&mut out, protocol);
+        match self {
+            Join::Any => return replies.pop().map(|reply| reply.bytes).unwrap_or_default(),
+            Join::Sum => {
+                let counts = replies.iter().filter_map(|reply| reply.value.as_integer());
+                writer.integer(counts.fold(0, i64::saturating_add));
+            }
+            Join::Positions(positions) => {
+                let mut elements = vec![Value::Null; positions.iter().map(Vec::len).sum()];
+                for (reply, positions) in replies.into_iter().zip(positions) {
+                    let Value::Array(values) = reply.value else { continue };
+                    for (value, &at) in values.into_iter().zip(positions) {
+                        if let Some(element) = elements.get_mut(at) {
                             *element = value;
                         }
                     }
                 }
-                reply.value(&Value::Array(elements));
+                writer.value(&Value::Array(elements));
             }
         }
         out
-    }
-
-    /// The protocol of the client.
-    pub fn protocol(&self) -> Protocol {
-        self.waiting.protocol
     }
 }

@@ -210,8 +210,7 @@ pub fn ask(case: Case<'_>, own: u32, only: Option<Slot>) -> Verdict {
 #[inline(never)]
 fn ask_user(case: &Case<'_>, context: Context) -> Result<(), CommandError> {
     let Case { node, session, command, request } = case;
-    // Who hands slots over was asked when it began.
-    if session.info.login.is_free() || session.executing || session.imports.is_some() {
+    if session.info.login.is_free() || session.executing {
         return Ok(());
     }
     let permitted = node.accounts.permit(session, command.wanted(*request), context);
@@ -239,11 +238,11 @@ fn ask_each(case: Case<'_>, mut shut: u32, own: u32) -> Verdict {
     if session.monitors && (looks_at_keys(command) || command.flags.has(Flag::MayReplicate)) {
         return Verdict::Refuse(CommandError::text("ERR Replica can't interact with the keyspace"));
     }
-    if node.shut_gates() & READ_ONLY != 0 && node.sends_on_for(session) {
+    if node.shut_gates() & READ_ONLY != 0 && node.forwards_writes(session) {
         if session.queue.is_some() && !command.flags.has(Flag::RunsQueued) {
-            // EXEC is sent on.
+            // EXEC is forwarded.
             shut &= !READ_ONLY;
-        } else if node.sends_on(session, command) {
+        } else if node.is_for_primary(session, command) {
             return Verdict::Wait;
         }
     }

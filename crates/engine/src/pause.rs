@@ -6,7 +6,7 @@
 //! a session that meets one is parked, its request stays unread, and it goes on in order afterwards.
 //!
 //! Behind FAILOVER, clients may not know the new primary yet. Until their sentinels do, what writes is sent on instead
-//! of being refused as by any replica ([`Pause::is_settling`], `relay`).
+//! of being refused as by any replica ([`Pause::is_settling`], `forward`).
 //!
 //! A command that has passed the gates before a pause began may still run when it has: whoever wants the
 //! log to stand still begins it with the whole keyspace alone, or has that for an instant afterwards.

@@ -9,18 +9,15 @@
 //! [`Replication::is_replica`]: crate::replication::Replication::is_replica
 
 use crate::client::{Class, ClientInfo};
-use crate::command::Registered;
 use crate::gates;
 use crate::mailbox::Answer;
 use crate::maintenance::Notice;
 use crate::node::Node;
-use crate::session::{ReplyMode, Session};
 use crate::vigil::ASLEEP_MIN;
 use base::random::Random;
 use base::{HostPort, Millis, Offset, RunId};
 use keyspace::Exclusive;
 use oplog::Mode;
-use spec::Flag;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -86,40 +83,6 @@ impl Node {
         if !self.slots.is_on() {
             self.maintenance.tell(&self.clients, &self.loops, notice);
         }
-    }
-
-    /// Whether a command of the session is sent on to the new primary (`relay`).
-    pub(crate) fn sends_on(&self, session: &Session, command: &Registered) -> bool {
-        let exec_writes =
-            || session.queue.as_ref().is_some_and(|queue| queue.writes && !queue.broken);
-        let writes = command.flags.has(Flag::Write)
-            || command.flags.has(Flag::RunsScript) && command.flags.has(Flag::MayReplicate)
-            || command.flags.has(Flag::RunsQueued) && exec_writes();
-        let is_queued = session.queue.is_some() && !command.flags.has(Flag::RunsQueued);
-        // Who waits for a key is told so at once, unless the new primary is about to be named.
-        let may_wait = !command.flags.has(Flag::Blocking) || self.is_late(&session.info);
-        writes && may_wait && !is_queued && !session.executing && self.sends_on_for(session)
-    }
-
-    /// Whether that goes for what a client writes.
-    pub(crate) fn sends_on_for(&self, session: &Session) -> bool {
-        let is_usual = || {
-            self.settings.replica_forward.get() && !self.slots.is_on() && self.speaks_for(session)
-        };
-        self.replication.is_replica() && (self.is_late(&session.info) || is_usual())
-    }
-
-    /// Whether a client could not know the new primary yet.
-    fn is_late(&self, client: &ClientInfo) -> bool {
-        client.leaves.load(Ordering::Relaxed) || self.pause.is_settling(base::clock::monotonic())
-    }
-
-    /// Whether this server can speak for the client at another one.
-    pub(crate) fn speaks_for(&self, session: &Session) -> bool {
-        session.watched.is_none()
-            && session.reply_mode == ReplyMode::On
-            && self.settings.masteruser.get().is_empty()
-            && session.info.login.name() == b"default"
     }
 
     /// Whether a client that is to be closed may be served once more: it could not know the new primary before.

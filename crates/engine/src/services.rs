@@ -4,7 +4,6 @@ use crate::blocking::Waiting;
 use crate::forward::Forward;
 use crate::migration::Migration;
 use crate::placement::Slices;
-use crate::relay::Relayed;
 use crate::session::{ReplicaFacts, Session};
 use base::{HostPort, RunId};
 use cluster::wire::Publication;
@@ -54,13 +53,6 @@ pub trait Services: Send + Sync {
     /// The client of a session wants to follow its script ([`crate::follow`]): it leaves its loop, and
     /// [`crate::pipeline::Worker::follow_script`] is called for it on a thread that has the time.
     fn follow_script(&self, session: Box<Session>, socket: Socket, unread: Vec<u8>);
-    /// Has the new primary run a request of a client that does not know it yet ([`crate::relay`]).
-    ///
-    /// # Errors
-    /// The request, if nobody can send it on.
-    fn relay(&self, relayed: Box<Relayed>) -> Result<(), Box<Relayed>> {
-        Err(relayed)
-    }
     /// Closes replica connections by client id; CLIENT KILL of a replica or of the primary's link.
     fn kill_link(&self, client: u64);
     /// A thread without which the server is none has panicked: the server ends, and is started again by whoever does.
@@ -122,11 +114,11 @@ pub trait Services: Send + Sync {
     fn save_cluster(&self, _alone: &Exclusive<'_>) -> Result<(), String> {
         Ok(())
     }
-    /// Passes a request on to other nodes of the cluster, then answers who waits for it; does not wait.
+    /// Sends a request to other nodes, then calls [`crate::Node::complete_forward`]. Does not block.
     ///
     /// # Errors
-    /// The request, if nobody can take it.
-    fn forward(&self, forward: Forward) -> Result<(), Forward> {
+    /// Returns the request if there is no forwarder.
+    fn forward(&self, forward: Box<Forward>) -> Result<(), Box<Forward>> {
         Err(forward)
     }
     /// Slots were granted to this node's primary, which is about to claim them above that epoch.

@@ -185,6 +185,8 @@ pub struct Session {
     pub no_touch: bool,
     /// A pause, or a key that moves to another server, holds its next command back.
     pub postponed: bool,
+    /// The primary could not run the current request with the user's rights, so it is not forwarded again.
+    pub(crate) runs_locally: bool,
     /// Inside EXEC.
     pub executing: bool,
     /// It stands for a client that waited, whose request is run by whoever made a key ready.
@@ -226,6 +228,7 @@ impl Session {
             follow: None,
             no_touch: false,
             postponed: false,
+            runs_locally: false,
             executing: false,
             served: false,
             script_us: None,
@@ -314,10 +317,7 @@ impl Session {
 
     /// Asks its user; who is above all users may do what is asked for.
     #[inline]
-    pub(crate) fn ask_user<T>(
-        &self,
-        question: impl FnOnce(&User) -> Result<(), T>,
-    ) -> Result<(), T> {
+    pub(crate) fn ask_user<T>(&self, question: impl Fn(&User) -> Result<(), T>) -> Result<(), T> {
         self.info.login.ask_known(&self.user, question)
     }
 

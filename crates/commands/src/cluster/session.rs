@@ -66,7 +66,10 @@ fn read_replicas(cx: &mut Context<'_>, reads: bool) -> CommandResult {
     if !cx.session.info.follows_primary.load(Ordering::Relaxed) {
         refused_outside(cx)?;
     }
-    cx.session.info.reads_replicas.store(reads, Ordering::Relaxed);
+    // A script does not change the connection of its caller, which may be a forwarder's.
+    if cx.session.script_us.is_none() {
+        cx.session.info.reads_replicas.store(reads, Ordering::Relaxed);
+    }
     cx.reply.ok();
     Ok(())
 }

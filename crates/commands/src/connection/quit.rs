@@ -66,6 +66,7 @@ fn reset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     cx.node.pubsub.forget(session);
     cx.node.monitors.remove(session);
     cx.node.tracking.end(&cx.node.notes, session);
+    cx.node.end_import(session);
     session.db = 0;
     session.protocol = Protocol::Resp2;
     session.reply_mode = ReplyMode::On;

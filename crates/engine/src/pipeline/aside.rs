@@ -45,7 +45,7 @@ pub(super) const LOOK: Duration = Duration::from_millis(5);
 const GIVE_WAY: Duration = Duration::from_micros(100);
 
 /// Starts the thread that runs long programs.
-fn start(node: &Node) -> io::Result<Thread> {
+pub(super) fn start(node: &Node) -> io::Result<Thread> {
     let node = node.shared().ok_or(io::ErrorKind::NotFound)?;
     let body = move || {
         place(&[&node.settings.server_cpulist]);
@@ -181,6 +181,7 @@ impl<'n> Worker<'n> {
         outcome: Outcome,
         reply: Vec<u8>,
     ) {
+        session.runs_locally = false;
         if waiting.claim() {
             let tag = session.last_write;
             self.node.answer(Arc::clone(waiting), Answer::Ran(session, outcome, reply), tag);

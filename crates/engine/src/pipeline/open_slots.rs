@@ -93,7 +93,7 @@ impl<'n> Worker<'n> {
         }
         let met = self.call(session, locks, None, out).meet_open_slots(command, request);
         let error = met.err()?;
-        let passed = self.pass_on(session, command, request, &error, out);
+        let passed = self.forward_in_cluster(session, command, request, &error, out);
         Some(passed.unwrap_or_else(|| self.refuse(session, Some(command), &error, out)))
     }
 }

@@ -90,9 +90,9 @@ impl Worker<'_> {
         }
         match verdict {
             Verdict::Pass => {}
-            Verdict::Wait => return self.relay(session, command, request),
+            Verdict::Wait => return self.forward_or_park(session, command, request),
             Verdict::Refuse(error) => {
-                let passed = self.pass_on(session, command, request, &error, out);
+                let passed = self.forward_in_cluster(session, command, request, &error, out);
                 return passed.unwrap_or_else(|| self.refuse(session, Some(command), &error, out));
             }
         }

@@ -13,7 +13,6 @@
 
 mod driver;
 mod duty;
-mod forwarder;
 mod keeper;
 mod links;
 mod mover;
@@ -25,14 +24,12 @@ mod slot_keys;
 use crate::wake::Wake;
 use ::cluster::wire::Publication;
 use ::cluster::{Client, Cluster, KeyCounts, SlotSet};
-use base::RunId;
 use base::lock::{Mutex, Rank};
+use base::{HostPort, RunId};
 use conf::Settings;
 use engine::Node;
 use engine::blocking::Waiting;
-use engine::forward::Forward;
 use engine::placement::Slices;
-use forwarder::Forwarder;
 use keeper::Keeper;
 use keyspace::Exclusive;
 use keyspace::Slot;
@@ -84,7 +81,6 @@ struct Shared {
 pub(crate) struct Handle {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
-    forwarder: Forwarder,
 }
 
 impl fmt::Debug for Handle {
@@ -153,8 +149,7 @@ pub(crate) fn start(node: Arc<Node>, prepared: Prepared) -> io::Result<Handle> {
             services.thread_failed("cluster");
         }
     })?;
-    let forwarder = Forwarder::new(&shared);
-    Ok(Handle { shared, thread: Mutex::new(Rank::Leaf, Some(thread)), forwarder })
+    Ok(Handle { shared, thread: Mutex::new(Rank::Leaf, Some(thread)) })
 }
 
 /// Refuses keys that no client would find. A new node has none that came with slots.
@@ -219,12 +214,14 @@ impl Handle {
         self.shared.wake.wake();
     }
 
-    /// Passes a request on to other nodes.
-    ///
-    /// # Errors
-    /// The request, if nobody can take it.
-    pub(crate) fn forward(&self, forward: Forward) -> Result<(), Forward> {
-        self.forwarder.send(forward)
+    /// The address of the node that owns `slot`.
+    pub(crate) fn server_of(&self, slot: u16) -> Option<HostPort> {
+        self.shared.machine.lock().server_of(slot)
+    }
+
+    /// The address of the cluster member that a redirection names.
+    pub(crate) fn server_announced_as(&self, announced: &HostPort) -> Option<HostPort> {
+        self.shared.machine.lock().server_announced_as(announced)
     }
 
     /// Slots were granted to this node's primary, as its stream says.
@@ -260,7 +257,6 @@ impl Handle {
     pub(crate) fn stop(&self) {
         self.shared.stopping.store(true, Ordering::Release);
         self.shared.wake.wake();
-        self.forwarder.stop();
         if let Some(thread) = self.thread.lock().take() {
             // One that panicked has said so.
             let _ = thread.join();

@@ -5,8 +5,8 @@ use super::shutdown::Stops;
 use crate::claims::Claims;
 use crate::cluster;
 use crate::follow::Followers;
+use crate::forwarder::Forwarder;
 use crate::migrate::Migrator;
-use crate::relay::Relay;
 use crate::replication;
 use crate::supervisor::Supervisor;
 use crate::title::Title;
@@ -19,7 +19,6 @@ use engine::blocking::Waiting;
 use engine::forward::Forward;
 use engine::migration::Migration;
 use engine::placement::Slices;
-use engine::relay::Relayed;
 use engine::services::{Data, Held, ShutdownRequest};
 use engine::session::ReplicaFacts;
 use engine::{Node, Services, Session};
@@ -51,7 +50,7 @@ pub(crate) struct ServerServices {
     pub(crate) listening: Arc<Settings>,
     pub(crate) migrator: Migrator,
     pub(crate) followers: Followers,
-    pub(crate) relay: Relay,
+    pub(crate) forwarder: Forwarder,
     pub(crate) oom: OomScore,
     pub(crate) title: Arc<Title>,
     pub(crate) supervisor: Supervisor,
@@ -84,10 +83,6 @@ impl Services for ServerServices {
 
     fn follow_script(&self, session: Box<Session>, socket: Socket, unread: Vec<u8>) {
         self.followers.follow(session, socket, unread);
-    }
-
-    fn relay(&self, relayed: Box<Relayed>) -> Result<(), Box<Relayed>> {
-        self.relay.send(relayed)
     }
 
     fn kill_link(&self, client: u64) {
@@ -131,11 +126,8 @@ impl Services for ServerServices {
         }
     }
 
-    fn forward(&self, forward: Forward) -> Result<(), Forward> {
-        match self.cluster.get() {
-            Some(cluster) => cluster.forward(forward),
-            None => Err(forward),
-        }
+    fn forward(&self, forward: Box<Forward>) -> Result<(), Box<Forward>> {
+        self.forwarder.send(forward)
     }
 
     fn granted_to_primary(&self, slots: SlotSet, above: u64) {

@@ -11,9 +11,9 @@ use crate::cluster;
 use crate::daemon::PidFile;
 use crate::descriptors;
 use crate::follow::Followers;
+use crate::forwarder::Forwarder;
 use crate::identity::Identity;
 use crate::migrate::Migrator;
-use crate::relay::Relay;
 use crate::replication;
 use crate::sentinel;
 use crate::supervisor::Supervisor;
@@ -117,7 +117,7 @@ fn start(ready: &Ready) -> Result<Running, String> {
         node: Arc::downgrade(&node),
         migrator: Migrator::new(&node),
         followers: Followers::new(&node),
-        relay: Relay::new(&node),
+        forwarder: Forwarder::new(&node, &running.cluster),
         oom: oom_score(settings),
         title: Arc::clone(&ready.title),
         supervisor: ready.supervisor.clone(),

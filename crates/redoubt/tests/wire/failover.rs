@@ -229,7 +229,9 @@ fn who_writes_to_the_old_primary_is_served_by_the_new_one_until_sentinels_name_t
     assert_eq!(replies[3], Value::Array(vec![Value::Integer(1), Value::Integer(2)]));
     assert!(matches!(writer.reply(), Value::Map(_)));
     assert_eq!(writer.call(&["hset", "h", "f", "v"]), Value::Integer(1));
-    // This server cannot speak for ann.
+    assert_eq!(limited.call(&["eval", "return redis.call('incr', 'ann')", "0"]), Value::Integer(1));
+    // A client that watches keys is not forwarded.
+    limited.call(&["watch", "k"]);
     limited.send(b"SET k ann\r\n");
     primary.wait_for_parked(1);
     let mut sentinel = primary.connect();
@@ -296,14 +298,14 @@ fn a_replica_has_its_primary_run_what_clients_write_if_it_is_told_to() {
     check("incr n", "QUEUED");
     check("blpop l 1", "QUEUED");
     check("exec", "Array([Integer(1), Null])");
-    // Nobody waits for a key here, and another user cannot be spoken for.
+    // Blocking commands and clients that watch keys are not forwarded.
     check("blpop l 1", refused);
     check("watch n", "OK");
     check("incr n", refused);
     check("unwatch", "OK");
     check("acl setuser app on nopass ~* +@all", "OK");
     check("auth app x", "OK");
-    check("incr n", refused);
+    check("incr n", "Integer(2)");
     check("config set replica-forward no", "OK");
     check("auth default x", "OK");
     check("incr n", refused);

@@ -83,9 +83,8 @@ fn without_it_clients_are_told_where_to_go() {
     assert_eq!(ask(&mut client, "get foo"), moved);
     nodes[0].ok("config set cluster-forward yes");
     assert_eq!(ask(&mut client, "watch foo"), moved);
-    // Who may not do everything runs scripts where the keys are: elsewhere nobody would know who it is.
     nodes[0].ok("acl setuser limited on nopass ~* +@all -flushall");
     assert_eq!(ask(&mut client, "auth limited x"), "OK");
     assert_eq!(ask(&mut client, "get foo"), "Null");
-    assert_eq!(ask(&mut client, "eval return(1) 1 foo"), moved);
+    assert_eq!(ask(&mut client, "eval return(1) 1 foo"), "Integer(1)");
 }

@@ -19,6 +19,7 @@ mod durable;
 mod failover;
 mod failures;
 mod folders;
+mod forward_rights;
 mod forwards;
 mod groups;
 mod guard;

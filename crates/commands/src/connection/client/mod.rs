@@ -1,6 +1,7 @@
 //! CLIENT and its subcommands: what the server knows of connections, and what one asks for its own.
 
 mod filter;
+mod forwarding;
 mod kill;
 mod list;
 mod maintenance;
@@ -59,12 +60,14 @@ pub const CLIENT: Command = Command {
         &switches::NO_TOUCH,
         &pause::PAUSE,
         &switches::REPLY,
+        &forwarding::RESTRICT,
         &names::SETINFO,
         &names::SETNAME,
         &tracking::TRACKING,
         &tracking::TRACKINGINFO,
         &unblock::UNBLOCK,
         &pause::UNPAUSE,
+        &forwarding::WRITEOFFSET,
     ],
 };
 

@@ -1,0 +1,80 @@
+//! CLIENT RESTRICT and CLIENT WRITEOFFSET: the commands that a forwarding node sends on behalf of a client.
+//!
+//! Every authenticated user may run both, since neither grants anything: RESTRICT only removes rights, and WRITEOFFSET only
+//! describes the connection's own writes.
+
+use acl::Users;
+use engine::{Args, Command, CommandError, CommandResult, Context};
+use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
+
+/// Limits on the rules of one restriction, which any user can have the server parse and store.
+const RULES_MAX: usize = 2_048;
+const RULES_BYTES_MAX: usize = 64 << 10;
+
+const ROW: CommandSpec = CommandSpec {
+    since: "7.2.0",
+    group: Group::Connection,
+    flags: &[
+        Flag::NoAuth,
+        Flag::NoScript,
+        Flag::NoMulti,
+        Flag::Loading,
+        Flag::Stale,
+        Flag::AllowBusy,
+    ],
+    internal: true,
+    ..CommandSpec::EMPTY
+};
+
+pub(super) const RESTRICT: Command = Command {
+    spec: CommandSpec {
+        name: "restrict",
+        summary: "Internal: limits the connection to ACL rules, in addition to those of its user, until it closes.",
+        complexity: "O(N^2) in the number of rules.",
+        args: &[Arg::bytes("rule").multiple()],
+        reply: &[ReplyShape::Status("OK")],
+        ..ROW
+    },
+    run: restrict,
+    subcommands: &[],
+};
+
+pub(super) const WRITEOFFSET: Command = Command {
+    spec: CommandSpec {
+        name: "writeoffset",
+        summary: "Internal: returns the replication offset of the connection's last write.",
+        reply: &[ReplyShape::Integer("The offset, or 0 if the connection has not written.")],
+        ..ROW
+    },
+    run: write_offset,
+    subcommands: &[],
+};
+
+fn require_login(cx: &Context<'_>) -> CommandResult {
+    if cx.session.info.login.is_let_in() { Ok(()) } else { Err(CommandError::NoAuth) }
+}
+
+fn restrict(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    require_login(cx)?;
+    let refusal =
+        |why: &str| CommandError::Text(format!("ERR Cannot restrict the connection: {why}"));
+    let bytes: usize = args.words().map(<[u8]>::len).sum();
+    if args.left() > RULES_MAX || bytes > RULES_BYTES_MAX {
+        return Err(refusal(&format!("more than {RULES_MAX} rules or {RULES_BYTES_MAX} bytes")));
+    }
+    let (book, rules) = (cx.node.accounts.book(), args.words().collect::<Vec<_>>());
+    // The rules are parsed as those of a new user, which starts without permissions.
+    let (mut users, name) = (Users::new(&book, b""), b"restriction");
+    users.set(name, &rules, &book).map_err(|error| refusal(&error.to_string()))?;
+    if !users.get(name).is_some_and(|rules| cx.session.info.login.restrict(rules)) {
+        return Err(refusal("it has too many restrictions"));
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+fn write_offset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
+    require_login(cx)?;
+    cx.reply.integer(i64::try_from(cx.session.last_write.0).unwrap_or(i64::MAX));
+    Ok(())
+}

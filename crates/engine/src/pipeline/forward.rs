@@ -1,0 +1,272 @@
+//! Starts forwarding a request ([`crate::forward`]): to the primary, or to the owners of its slots.
+
+use super::worker::Worker;
+use crate::args::Request;
+use crate::blocking::{Wait, Waiting};
+use crate::command::Registered;
+use crate::context::Outcome;
+use crate::error::CommandError;
+use crate::failover::SETTLED_AFTER;
+use crate::forward::{Destination, Failure, Fallback, Forward, Join, Part};
+use crate::gates::Case;
+use crate::node::Node;
+use crate::session::{Blocked, Session};
+use crate::slots::all_named;
+use crate::{tracking, transaction};
+use cluster::Redirect;
+use keyspace::Slot;
+use resp::reply::Writer;
+use spec::{Flag, KeyFlag};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Commands with these flags move keys between nodes or inspect one node. A cluster does not forward them.
+const NODE_SPECIFIC: [Flag; 3] = [Flag::SendsKeys, Flag::Asking, Flag::Admin];
+
+impl Worker<'_> {
+    /// Handles a command that an admission check holds back: forwards it if it is for the primary, and parks it otherwise.
+    #[cold]
+    pub(super) fn forward_or_park(
+        &mut self,
+        session: &mut Session,
+        command: &'static Registered,
+        request: Request<'_>,
+    ) -> Outcome {
+        let node = self.node;
+        if !node.is_for_primary(session, command) {
+            return Outcome::Parked;
+        }
+        if !node.can_forward_to_primary(session, command) {
+            let leaves = session.info.leaves.load(Ordering::Relaxed);
+            return if leaves { Outcome::Abort } else { Outcome::Parked };
+        }
+        let (waiting, lent) = block(session, command, request);
+        node.forward_to_primary(waiting, lent);
+        Outcome::Blocked
+    }
+
+    /// Forwards a command to the owners of its slots instead of redirecting the client. Returns `None` if the client is to
+    /// receive `error`.
+    #[cold]
+    pub(super) fn forward_in_cluster(
+        &mut self,
+        session: &mut Session,
+        command: &'static Registered,
+        request: Request<'_>,
+        error: &CommandError,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let CommandError::Redirect(redirect) = error else { return None };
+        let node = self.node;
+        // A client that caches keys would miss the other node's invalidations. A restricted connection belongs to another
+        // node's forwarder, which follows redirections itself; forwarding again could form a cycle.
+        let is_allowed = node.settings.cluster_forward.get()
+            && !session.info.tracks(tracking::flag::ON)
+            && !session.info.login.is_restricted()
+            && !NODE_SPECIFIC.iter().any(|flag| command.flags.has(*flag))
+            && node.is_forwardable(session, command);
+        if !is_allowed {
+            return None;
+        }
+        let runs_queued = command.flags.has(Flag::RunsQueued);
+        if runs_queued && session.queue.as_ref().is_some_and(|queue| queue.broken) {
+            return Some(self.exec(session, command, request, out));
+        }
+        let is_elsewhere = !matches!(
+            redirect,
+            Redirect::CrossSlot | Redirect::NotServed | Redirect::Down | Redirect::OnlyReads
+        );
+        if session.queue.is_some() && !runs_queued {
+            if !is_elsewhere {
+                return None;
+            }
+            transaction::enqueue(session, command, request).ok()?;
+            Writer::new(out, session.protocol).simple("QUEUED");
+            return Some(Outcome::Done);
+        }
+        let case = Case { node, session, command, request };
+        let parts = if is_elsewhere {
+            let Slot(slot) = all_named(&case).next().map(|(name, _)| Slot::of(name))?;
+            (vec![encode(&case, Destination::Slot(slot))], Join::Any)
+        } else if *redirect == Redirect::CrossSlot && runs_queued {
+            let error = CommandError::Text(cross_slot_text(&case));
+            return Some(self.refuse(session, Some(command), &error, out));
+        } else if *redirect == Redirect::CrossSlot {
+            split(command, request)?
+        } else {
+            return None;
+        };
+        let (waiting, lent) = block(session, command, request);
+        node.forward(waiting, lent, parts, Fallback::Redirect(error.wire()));
+        Some(Outcome::Blocked)
+    }
+}
+
+impl Node {
+    /// Forwards the request of a blocked client to the primary. The client's `session` was lent, and returns with the reply.
+    ///
+    /// The caller has checked [`Node::is_for_primary`] and [`Node::can_forward_to_primary`].
+    pub(crate) fn forward_to_primary(&self, waiting: Arc<Waiting>, session: Box<Session>) {
+        let is_switchover = self.is_switching_over(&session.info);
+        let is_announced = !self.pause.is_settling(base::clock::monotonic() + SETTLED_AFTER);
+        if is_announced && !self.settings.replica_forward.get() {
+            // The client connected after Sentinel disconnected the others. It must query Sentinel again, too.
+            session.info.leaves.store(true, Ordering::Relaxed);
+        }
+        let (command, request) = (self.table.at(waiting.command), waiting.request.request());
+        let case = Case { node: self, session: &session, command, request };
+        let parts = (vec![encode(&case, Destination::Primary)], Join::Any);
+        let fallback = if is_switchover { Fallback::Disconnect } else { Fallback::RunLocally };
+        self.forward(waiting, session, parts, fallback);
+    }
+
+    fn forward(
+        &self,
+        waiting: Arc<Waiting>,
+        session: Box<Session>,
+        (parts, join): (Vec<Part>, Join),
+        fallback: Fallback,
+    ) {
+        let (command, request) = (self.table.at(waiting.command), waiting.request.request());
+        let case = Case { node: self, session: &session, command, request };
+        let (needs_remote_checks, selects) = (needs_remote_checks(&case), selects(&case));
+        let forward = Box::new(Forward {
+            identity: session.info.login.identity(),
+            is_blocking: command.flags.has(Flag::Blocking),
+            needs_remote_checks,
+            selects,
+            parts,
+            join,
+            fallback,
+            waiting,
+            session,
+        });
+        let sent = match self.services() {
+            Some(services) => services.forward(forward),
+            None => Err(forward),
+        };
+        if let Err(forward) = sent {
+            self.complete_forward(*forward, Err(Failure::Refused));
+        }
+    }
+}
+
+/// Blocks the connection until its request has a reply, and lends its session.
+fn block(
+    session: &mut Session,
+    command: &Registered,
+    request: Request<'_>,
+) -> (Arc<Waiting>, Box<Session>) {
+    session.postponed = false;
+    session.info.blocked.store(false, Ordering::Relaxed);
+    let waiting = session.wait(command.index, request, Wait::for_itself());
+    let lent = Box::new(session.lend());
+    session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
+    (waiting, lent)
+}
+
+/// Whether a check of the arguments on this node does not prove that the user may do everything that the request does.
+fn needs_remote_checks(case: &Case<'_>) -> bool {
+    let Case { node, session, command, request } = *case;
+    let login = &session.info.login;
+    let needs = |(command, request): (&Registered, Request<'_>)| {
+        let wanted = command.wanted(request);
+        // SORT with BY or GET.
+        let reads_unnamed_keys = command.command.spec.keys.iter().any(|keys| {
+            keys.flags.contains(&KeyFlag::Access)
+                && keys.may_reach(request.len(), |at| request.word(at))
+        });
+        command.flags.has(Flag::RunsScript)
+            || reads_unnamed_keys && !login.may_read_all_keys(wanted)
+            // The commands after a queued SELECT were checked against another database.
+            || command.full_name == "select"
+            // The rules may have changed since the command was queued.
+            || login.ask(|user| user.check(wanted)).is_err()
+    };
+    !login.is_free()
+        && (needs((command, request)) || node.queued_commands(session, command).any(needs))
+}
+
+/// The position and database of each SELECT in a transaction that can succeed.
+fn selects(case: &Case<'_>) -> Vec<(usize, u32)> {
+    let database = |(at, (command, request)): (usize, (&Registered, Request<'_>))| {
+        let number = (command.full_name == "select").then(|| request.word(1))?;
+        Some((at, u32::try_from(values::string::parse_i64(number)?).ok()?))
+    };
+    case.node.queued_commands(case.session, case.command).enumerate().filter_map(database).collect()
+}
+
+/// Encodes a command, or a transaction with all its queued commands.
+fn encode(case: &Case<'_>, destination: Destination) -> Part {
+    let (mut request, mut count) = (Vec::new(), 0);
+    for (_, queued) in case.node.queued_commands(case.session, case.command) {
+        encode_command(case, queued, &mut request);
+        count += 1;
+    }
+    encode_command(case, case.request, &mut request);
+    Part { destination, request, queued: case.command.flags.has(Flag::RunsQueued).then_some(count) }
+}
+
+/// Encodes one command. The other node may not have a script that is cached on this one, so EVALSHA becomes EVAL if the user
+/// may run that.
+fn encode_command(case: &Case<'_>, request: Request<'_>, out: &mut Vec<u8>) {
+    let is = |name: &[u8]| request.word(0).eq_ignore_ascii_case(name);
+    let name: Option<&[u8]> =
+        if is(b"evalsha") { Some(b"EVAL") } else { is(b"evalsha_ro").then_some(b"EVAL_RO") };
+    if let Some(name) = name
+        && let Some(eval) = case.node.table.find(name)
+        && case.session.info.login.ask(|user| user.check(eval.wanted(request))).is_ok()
+        && let Some(text) = case.node.scripts.text(request.word(1))
+    {
+        let arguments = request.words().into_iter().skip(2);
+        let words: Vec<&[u8]> = [name, &text].into_iter().chain(arguments).collect();
+        resp::command_into(out, &words);
+    } else {
+        resp::command_into(out, &request.words());
+    }
+}
+
+/// The error for a transaction with keys in several slots.
+fn cross_slot_text(case: &Case<'_>) -> String {
+    let mut names = all_named(case).map(|(name, _)| name);
+    let first = names.next().unwrap_or_default();
+    let other = names.find(|name| Slot::of(name) != Slot::of(first)).unwrap_or_default();
+    format!(
+        "CROSSSLOT A transaction has the keys of one slot: '{}' and '{}' are in two. Give them one hash tag",
+        first.escape_ascii(),
+        other.escape_ascii()
+    )
+}
+
+/// Splits a command with independent keys into one command per slot.
+fn split(command: &Registered, request: Request<'_>) -> Option<(Vec<Part>, Join)> {
+    let width = match command.full_name.as_str() {
+        "mget" | "del" | "unlink" | "exists" | "touch" => 1,
+        "mset" => 2,
+        _ => return None,
+    };
+    if !(request.len() - 1).is_multiple_of(width) {
+        return None;
+    }
+    let mut slots: BTreeMap<Slot, (Vec<&[u8]>, Vec<usize>)> = BTreeMap::new();
+    for (position, at) in (1..request.len()).step_by(width).enumerate() {
+        let slot = slots.entry(Slot::of(request.word(at)));
+        let (words, positions) = slot.or_insert_with(|| (vec![request.word(0)], Vec::new()));
+        words.extend((at..at + width).map(|at| request.word(at)));
+        positions.push(position);
+    }
+    let (mut parts, mut all_positions) = (Vec::new(), Vec::new());
+    for (Slot(slot), (words, positions)) in slots {
+        let mut request = Vec::new();
+        resp::command_into(&mut request, &words);
+        parts.push(Part { destination: Destination::Slot(slot), request, queued: None });
+        all_positions.push(positions);
+    }
+    let join = match command.full_name.as_str() {
+        "mget" => Join::Positions(all_positions),
+        "mset" => Join::Any,
+        _ => Join::Sum,
+    };
+    Some((parts, join))
+}

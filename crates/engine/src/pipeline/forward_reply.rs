@@ -1,0 +1,69 @@
+//! Completes a forwarded request ([`crate::forward`]): returns the session and the reply to the client's event loop.
+
+use super::aside;
+use crate::accounts::refusal;
+use crate::forward::{Failure, Fallback, Forward, Reply};
+use crate::long_programs::Errand;
+use crate::mailbox::Answer;
+use crate::node::Node;
+use crate::outcome::Outcome;
+use crate::transaction;
+use acl::Context;
+use base::Offset;
+use std::sync::atomic::Ordering;
+
+impl Node {
+    /// Completes a forwarded request, given the replies to its parts in their order. Called once for every request, even if the
+    /// client has disconnected.
+    pub fn complete_forward(&self, forward: Forward, result: Result<Vec<Reply>, Failure>) {
+        let selected = result.as_ref().ok().and_then(|replies| forward.selected(replies));
+        let Forward { waiting, mut session, join, fallback, .. } = forward;
+        let reply = match (result, fallback) {
+            (Ok(replies), _) => Some(join.combine(replies, waiting.protocol)),
+            (Err(Failure::Refused), Fallback::Redirect(text)) => Some(Reply::error(&text).bytes),
+            (Err(Failure::Connection(text)), Fallback::Redirect(_)) => {
+                Some(Reply::error(&format!("IOERR {text}")).bytes)
+            }
+            (Err(Failure::Refused), Fallback::RunLocally) => {
+                session.runs_locally = true;
+                let errand = Errand { waiting: waiting.clone(), session };
+                let Err(errand) = self.long_programs.send(errand, || aside::start(self)) else {
+                    return;
+                };
+                session = errand.session;
+                None
+            }
+            // As with a lost connection to the primary itself, the client library reconnects.
+            (Err(_), Fallback::RunLocally | Fallback::Disconnect) => None,
+        };
+        transaction::take_queue(&mut session);
+        if let Some(db) = selected.filter(|db| *db < self.databases()) {
+            session.db = db;
+            session.info.db.store(db, Ordering::Relaxed);
+        }
+        if waiting.claim() {
+            let outcome = if reply.is_some() { Outcome::Done } else { Outcome::Close };
+            let answer = Answer::Ran(session, outcome, reply.unwrap_or_default());
+            self.answer(waiting, answer, Offset(0));
+        } else {
+            self.end_session(&mut session);
+        }
+    }
+
+    /// Whether a failed request should stay open: if it were disconnected now, Sentinel would send its client back to this node.
+    pub fn delays_disconnect(&self, forward: &Forward) -> bool {
+        forward.is_for_switchover()
+            && !forward.waiting.client.leaves.load(Ordering::Relaxed)
+            && self.pause.is_settling(base::clock::monotonic())
+    }
+
+    /// The error for a blocking request that the client's user is no longer allowed to run.
+    pub fn revocation(&self, forward: &Forward) -> Option<Reply> {
+        let waiting = &forward.waiting;
+        let command = self.table.at(waiting.command);
+        let wanted = command.wanted(waiting.request.request());
+        let denial = waiting.client.login.ask(|user| user.check(wanted)).err()?;
+        self.accounts.note_denial(&waiting.client, wanted, denial, Context::TopLevel);
+        Some(Reply::error(&refusal(denial, &command.full_name).wire()))
+    }
+}
