@@ -5,7 +5,7 @@
 
 use crate::options::{Kind, Shape};
 use crate::sizing::Load;
-use base::{HostPort, clock};
+use base::{HostPort, Millis, clock};
 use engine::image::{self, Limits};
 use rdb::{HashField, Item, LoadedNode, LoadedValue, Loader};
 use std::fs::File;
@@ -13,6 +13,7 @@ use std::io::BufReader;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
+use wireclient::shard::Shard;
 use wireclient::{Login, Way, info};
 
 /// What a key takes in the table that finds it.
@@ -21,6 +22,8 @@ const SLOT_BYTES: u64 = 10;
 const SPAN: Duration = Duration::from_secs(1);
 /// How long it may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// A lower measured write rate, in bytes per second, is only the heartbeat of replication.
+const WRITE_RATE_MIN: u64 = 1000;
 /// Bytes of a snapshot that are read at once.
 const READ_BYTES: usize = 256 << 10;
 
@@ -52,7 +55,8 @@ pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
 /// Keys that are all alike.
 pub(crate) fn shape(shape: &Shape) -> Load {
     let each = key_bytes(&word(0, shape.key_bytes), value(shape), &Limits::default());
-    Load { data: each.unwrap_or(0) * shape.keys, keys: shape.keys, ..Load::default() }
+    let each = each.unwrap_or(0);
+    Load { data: each * shape.keys, keys: shape.keys, backlog_min: 2 * each, ..Load::default() }
 }
 
 fn value(shape: &Shape) -> LoadedValue {
@@ -84,21 +88,37 @@ fn word(number: u64, bytes: usize) -> Vec<u8> {
     word
 }
 
-/// What a live server holds and does.
+/// Measures a live server or, if it is a cluster node, the primaries of all shards.
 pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
     let way = Way::new(login)?;
-    let told = |error: &dyn std::fmt::Display| format!("{at}: {error}");
-    let mut client = way.connect(at, PATIENCE).map_err(|error| told(&error))?;
-    let mut look = || {
-        let answer = client.call(&["INFO", "everything"]).map_err(|error| told(&error))?;
-        match answer.as_error() {
-            Some(error) => Err(told(&error)),
-            None => Ok((clock::monotonic(), answer.as_text().unwrap_or_default().into_owned())),
-        }
+    let shards = Shard::discover(&way, at)?;
+    let nodes = match &shards {
+        Some(shards) => shards.iter().map(|shard| &shard.group.primary).collect(),
+        None => vec![at],
     };
-    let (began, before) = look()?;
+    let samples = || nodes.iter().map(|node| sample(&way, node)).collect::<Result<Vec<_>, _>>();
+    let before = samples()?;
     thread::sleep(SPAN);
-    let (ended, after) = look()?;
+    let loads: Vec<Load> = before.into_iter().zip(samples()?).map(load).collect();
+    Ok(if shards.is_some() { total(&loads) } else { loads[0] })
+}
+
+/// The reply to INFO and the time at which it arrived.
+type Sample = (Millis, String);
+
+fn sample(way: &Way, node: &HostPort) -> Result<Sample, String> {
+    let failed = |error: &dyn std::fmt::Display| format!("cannot measure {node}: {error}");
+    let reply =
+        way.connect(node, PATIENCE).and_then(|mut client| client.call(&["INFO", "everything"]));
+    let reply = reply.map_err(|error| failed(&error))?;
+    match reply.as_error() {
+        Some(error) => Err(failed(&error)),
+        None => Ok((clock::monotonic(), reply.as_text().unwrap_or_default().into_owned())),
+    }
+}
+
+/// Computes the load of one server from two samples.
+fn load(((began, before), (ended, after)): (Sample, Sample)) -> Load {
     let number = |text: &str, name: &str| {
         info::number(text, name).and_then(|number| u64::try_from(number).ok()).unwrap_or(0)
     };
@@ -108,17 +128,43 @@ pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
     let apart = ["used_memory_startup", "mem_total_replication_buffers", "mem_clients_normal"];
     let databases = after.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
     let keys = databases.filter_map(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
-    Ok(Load {
+    Load {
         data: now("used_memory").saturating_sub(apart.into_iter().map(now).sum()),
         keys: keys.sum(),
         ops: rate("total_commands_processed"),
         client_rate: (rate("total_net_input_bytes") + rate("total_net_output_bytes"))
             .saturating_sub(rate("total_net_repl_output_bytes")),
-        write_rate: rate("master_repl_offset"),
+        // An idle second proves nothing, and Redis does not advance the offset until it has had a replica.
+        write_rate: Some(rate("master_repl_offset")).filter(|rate| *rate >= WRITE_RATE_MIN),
+        backlog_min: now("repl_backlog_size"),
         clients: now("connected_clients"),
         replicas: now("connected_slaves"),
         ..Load::default()
-    })
+    }
+}
+
+/// Adds up the loads of the shards of a cluster.
+fn total(shards: &[Load]) -> Load {
+    let sum = |field: fn(&Load) -> u64| shards.iter().map(field).sum::<u64>();
+    let max = |field: fn(&Load) -> u64| shards.iter().map(field).max().unwrap_or(0);
+    let count = shards.len() as u64;
+    let skew_percent =
+        |field| (max(field) * count * 100).div_ceil(sum(field).max(1)).saturating_sub(100);
+    let write_rate: fn(&Load) -> u64 = |shard| shard.write_rate.unwrap_or(0);
+    Load {
+        data: sum(|shard| shard.data),
+        keys: sum(|shard| shard.keys),
+        ops: sum(|shard| shard.ops),
+        client_rate: sum(|shard| shard.client_rate),
+        write_rate: Some(sum(write_rate)).filter(|rate| *rate > 0),
+        backlog_min: max(|shard| shard.backlog_min),
+        shards: count,
+        data_skew_percent: skew_percent(|shard| shard.data),
+        traffic_skew_percent: skew_percent(write_rate).max(skew_percent(|shard| shard.ops)),
+        clients: sum(|shard| shard.clients),
+        replicas: max(|shard| shard.replicas),
+        ..Load::default()
+    }
 }
 
 #[cfg(test)]
@@ -147,6 +193,18 @@ mod tests {
                 assert!(expected.contains(&load.data), "{kind:?} {elements}: {load:?}");
             }
         }
+    }
+
+    #[test]
+    fn the_shards_of_a_cluster_are_added_up() {
+        let shard = |data, write_rate| Load { data, write_rate, replicas: 1, ..Load::default() };
+        let load = total(&[shard(100, None), shard(100, Some(9000)), shard(400, None)]);
+        assert_eq!(
+            (load.shards, load.replicas, load.data, load.write_rate),
+            (3, 1, 600, Some(9000))
+        );
+        assert_eq!((load.data_skew_percent, load.traffic_skew_percent), (100, 200));
+        assert_eq!(total(&[shard(1, None)]).write_rate, None);
     }
 
     #[test]

@@ -14,7 +14,8 @@ Tells how large the machines of a group have to be, and what the loss of one cos
 
 Usage: redoubt plan [OPTIONS] [ADDRESS | FILE]
 
-  ADDRESS                a live server, HOST:PORT or redis://...: its data and its traffic of this moment
+  ADDRESS                a live server, HOST:PORT or redis://...: its data and its traffic of this moment;
+                         for a cluster node, those of all shards
   FILE                   a snapshot: its data
 
 What is to be held and served; it goes before what was measured:
@@ -119,8 +120,10 @@ impl Told {
             told.unwrap_or(if measured > 0 { measured } else { usual })
         };
         let ops = or(self.ops, measured.ops, 0);
-        let client_rate = ops * self.request_bytes.unwrap_or(1000);
-        let write_rate = client_rate / 100 * self.writes_percent.unwrap_or(50).min(100);
+        let request_bytes = self.request_bytes.unwrap_or(1000);
+        let client_rate = ops * request_bytes;
+        let write_rate =
+            (ops > 0).then(|| client_rate / 100 * self.writes_percent.unwrap_or(50).min(100));
         // Rates that were measured are those of the requests that were measured.
         let is_measured = self.ops.is_none() && measured.ops > 0;
         let has_sizes = self.request_bytes.is_some() || self.writes_percent.is_some();
@@ -131,6 +134,10 @@ impl Told {
             ops,
             client_rate: if keeps { measured.client_rate } else { client_rate },
             write_rate: if keeps { measured.write_rate } else { write_rate },
+            backlog_min: measured.backlog_min.max(2 * request_bytes),
+            shards: measured.shards,
+            data_skew_percent: if self.data.is_some() { 0 } else { measured.data_skew_percent },
+            traffic_skew_percent: if is_measured { measured.traffic_skew_percent } else { 0 },
             clients: or(self.clients, measured.clients, 1000),
             replicas: or(self.replicas, measured.replicas, 1),
             node_max: or(self.node, 0, 128 << 30),
@@ -286,17 +293,18 @@ mod tests {
             data: 5,
             keys: 1,
             ops: 10,
-            write_rate: 3,
+            write_rate: Some(3),
             client_rate: 9,
             replicas: 2,
             ..Load::default()
         };
         let load = read("h:1").unwrap().told.over(measured);
-        assert_eq!((load.data, load.ops, load.write_rate, load.client_rate), (5, 10, 3, 9));
+        assert_eq!((load.data, load.ops, load.write_rate, load.client_rate), (5, 10, Some(3), 9));
         assert_eq!((load.replicas, load.clients), (2, 1000));
         let load = read("h:1 --data 7 --ops 20 --replicas 0").unwrap().told.over(measured);
         assert_eq!((load.data, load.keys, load.replicas), (7, 0, 0));
-        assert_eq!((load.client_rate, load.write_rate), (20_000, 10_000));
+        assert_eq!((load.client_rate, load.write_rate), (20_000, Some(10_000)));
+        assert_eq!(read("--data 7").unwrap().told.over(Load::default()).write_rate, None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A plan, for people and for programs.
 
-use crate::sizing::{Load, Rule, Sizing};
+use crate::sizing::{CLUSTER_SHARDS_MIN, Load, Rule, Sizing};
 use std::fmt::Write;
 use wireclient::bytes;
 
@@ -20,7 +20,10 @@ pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
     if let Some(from) = from {
         let _ = write!(out, " ({from})");
     }
-    let _ = writeln!(out, ", {} requests a second\n", load.ops);
+    let _ = match load.ops {
+        0 => writeln!(out, ", traffic unknown\n"),
+        ops => writeln!(out, ", {ops} requests a second\n"),
+    };
     let _ = writeln!(out, "{:<24}{:<14}rule of thumb", "each node", "plan");
     let rows = [
         ("data", bytes(sizing.data), bytes(load.data)),
@@ -37,7 +40,9 @@ pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
         ("busy cores", sizing.cores.to_string(), format!("{}  100,000 requests each", rule.cores)),
         ("network of a primary", rate(sizing.network), rate(rule.network)),
     ];
-    for (name, plan, rule) in rows {
+    // The last two rows depend on the traffic.
+    let shown = if load.ops > 0 { rows.len() } else { rows.len() - 2 };
+    for (name, plan, rule) in rows.into_iter().take(shown) {
         let _ = writeln!(out, "{}", format!("{name:<24}{plan:<14}{rule}").trim_end());
     }
     out.push('\n');
@@ -50,11 +55,14 @@ pub(crate) fn text(load: &Load, sizing: &Sizing, from: Option<&str>) -> String {
 /// How many machines, how they are to be set, and what the loss of one costs.
 fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
     let machines = sizing.shards * (1 + load.replicas);
+    let is_cluster = sizing.is_cluster;
     let shards = match sizing.shards {
+        1 if is_cluster => "a cluster of one primary".to_owned(),
         1 => "one primary".to_owned(),
         shards => format!("a cluster of {shards} primaries"),
     };
-    let third = if machines == 2 { ", and a small third one for a sentinel" } else { "" };
+    let third =
+        if machines == 2 && !is_cluster { ", and a small third one for a sentinel" } else { "" };
     let replicas = match load.replicas {
         1 => "1 replica".to_owned(),
         count => format!("{count} replicas"),
@@ -65,19 +73,27 @@ fn advice(load: &Load, sizing: &Sizing) -> Vec<String> {
         lines.push("if a node is lost: so are its data, since nobody has a copy".to_owned());
         return lines;
     }
-    let stream = (sizing.stream >> 20).max(1);
-    lines.push(format!("          repl-backlog-size {stream}mb"));
-    lines.push(format!("          client-output-buffer-limit replica {stream}mb {stream}mb 0"));
+    let [backlog, limit] = [sizing.backlog, sizing.stream].map(|bytes| bytes.div_ceil(1 << 20));
+    lines.push(format!("          repl-backlog-size {backlog}mb"));
+    lines.push(format!("          client-output-buffer-limit replica {limit}mb {limit}mb 60"));
     let spare = match load.replicas {
         1 => "until it is back its shard can spare nobody".to_owned(),
         replicas => format!("its shard can still spare {}", replicas - 1),
     };
-    lines.push(format!("if a node is lost: a replica takes a primary's place; {spare}"));
-    lines.push(format!(
-        "                   a new one has all data after {} s, in which {} are written",
-        sizing.sync_s,
-        bytes(load.write_rate / sizing.shards * sizing.sync_s)
-    ));
+    lines.push(if is_cluster && sizing.shards < CLUSTER_SHARDS_MIN {
+        format!(
+            "if a node is lost: no automatic failover; that requires {CLUSTER_SHARDS_MIN} primaries"
+        )
+    } else {
+        format!("if a node is lost: a replica takes a primary's place; {spare}")
+    });
+    let sync = format!("                   a new one has all data after {} s", sizing.sync_s);
+    if let Some(rate) = sizing.write_rate {
+        lines.push(format!("{sync}, in which {} are written", bytes(rate * sizing.sync_s)));
+    } else {
+        lines.push(sync);
+        lines.push("The write rate is unknown, so the buffers are estimated from the data size; specify --ops.".to_owned());
+    }
     lines
 }
 
@@ -86,8 +102,10 @@ pub(crate) fn json(load: &Load, sizing: &Sizing) -> String {
     let rule = Rule::of(load);
     format!(
         "{{\"data\":{},\"keys\":{},\"requests\":{},\"shards\":{},\"replicas\":{},\"node\":{{\"data\":{},\"memory\":{},\
-         \"maxmemory\":{},\"stream\":{},\"cores\":{},\"network\":{},\"sync_s\":{}}},\"rule_of_thumb\":{{\"buffers\":{},\
-         \"memory\":{},\"maxmemory\":{},\"cores\":{},\"network\":{}}}}}\n",
+         \"maxmemory\":{},\"stream\":{},\"cores\":{},\"network\":{},\"sync_s\":{},\"backlog\":{}}},\
+         \"rule_of_thumb\":{{\"buffers\":{},\
+         \"memory\":{},\"maxmemory\":{},\"cores\":{},\"network\":{}}},\
+         \"cluster\":{},\"write_rate_known\":{}}}\n",
         load.data,
         load.keys,
         load.ops,
@@ -100,11 +118,14 @@ pub(crate) fn json(load: &Load, sizing: &Sizing) -> String {
         sizing.cores,
         sizing.network,
         sizing.sync_s,
+        sizing.backlog,
         rule.buffers,
         rule.node,
         rule.maxmemory,
         rule.cores,
         rule.network,
+        sizing.is_cluster,
+        sizing.write_rate.is_some(),
     )
 }
 
@@ -129,6 +150,25 @@ mod tests {
         assert!(told.lines().all(|line| line.len() <= 110), "{told}");
         let lone = crate::sizing::Load { replicas: 0, ..load };
         assert!(text(&lone, &Sizing::of(&lone).unwrap(), None).contains("nobody has a copy"));
+    }
+
+    #[test]
+    fn unknown_traffic_is_reported_as_unknown() {
+        let load = Load { ops: 0, client_rate: 0, write_rate: None, ..example() };
+        let report = text(&load, &Sizing::of(&load).unwrap(), None);
+        assert!(report.contains("traffic unknown") && report.contains("--ops"), "{report}");
+        assert!(!report.contains("0 MB/s") && !report.contains("0 bytes"), "{report}");
+    }
+
+    #[test]
+    fn a_sentinel_is_recommended_only_outside_a_cluster() {
+        for (shards, replicas, expected) in
+            [(0, 1, true), (1, 1, false), (2, 0, false), (3, 1, false)]
+        {
+            let load = Load { shards, replicas, ..example() };
+            let report = text(&load, &Sizing::of(&load).unwrap(), None);
+            assert_eq!(report.contains("sentinel"), expected, "{report}");
+        }
     }
 
     #[test]

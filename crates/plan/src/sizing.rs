@@ -3,6 +3,8 @@
 //! Where the usual rule of thumb adds a share of the data, this adds up what there is: what clients hold, and the stream
 //! of changes that is kept for replicas. That must last for the longest time that one is cut off, and for the time in
 //! which one gets everything anew, or it begins again for ever.
+//!
+//! Invariants: an unknown write rate is not treated as zero, and no recommended buffer is smaller than its default.
 
 /// What a server needs besides Redoubt.
 const SYSTEM_BYTES: u64 = 2 << 30;
@@ -20,6 +22,12 @@ const REQUEST_US: u64 = 5;
 const SHARDS_MAX: u64 = 1000;
 /// The smallest machine.
 const NODE_BYTES_MIN: u64 = 1 << 30;
+/// The smallest recommended `repl-backlog-size`, which is also the smallest that `doctor` recommends.
+const BACKLOG_BYTES_MIN: u64 = 64 << 20;
+/// The default hard limit of `client-output-buffer-limit replica`.
+const OUTPUT_LIMIT_BYTES_MIN: u64 = 256 << 20;
+/// A cluster with fewer primaries has no majority after it loses one, so it cannot fail over.
+pub(crate) const CLUSTER_SHARDS_MIN: u64 = 3;
 
 /// What is to be held and served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,8 +40,16 @@ pub(crate) struct Load {
     pub(crate) ops: u64,
     /// Bytes a second to and from clients.
     pub(crate) client_rate: u64,
-    /// Bytes a second of changes.
-    pub(crate) write_rate: u64,
+    /// Bytes of changes per second, or `None` if that is unknown.
+    pub(crate) write_rate: Option<u64>,
+    /// A lower bound for the backlog: its current size on a live server, or the space for the largest write.
+    pub(crate) backlog_min: u64,
+    /// The number of shards of the measured cluster; 0 if the source is not a cluster.
+    pub(crate) shards: u64,
+    /// By how much the largest shard exceeds the average shard, in percent.
+    pub(crate) data_skew_percent: u64,
+    /// By how much the busiest shard exceeds the average shard, in percent.
+    pub(crate) traffic_skew_percent: u64,
     pub(crate) clients: u64,
     /// Of each primary.
     pub(crate) replicas: u64,
@@ -50,10 +66,13 @@ pub(crate) struct Load {
 pub(crate) struct Sizing {
     /// Primaries.
     pub(crate) shards: u64,
+    pub(crate) is_cluster: bool,
     /// Of each node, in bytes.
     pub(crate) data: u64,
     pub(crate) idle: u64,
+    /// The memory for the replication stream, and the output buffer limit of replicas. It includes the backlog.
     pub(crate) stream: u64,
+    pub(crate) backlog: u64,
     pub(crate) others: u64,
     pub(crate) system: u64,
     pub(crate) node: u64,
@@ -62,17 +81,22 @@ pub(crate) struct Sizing {
     pub(crate) cores: u64,
     /// Bytes a second of a primary.
     pub(crate) network: u64,
+    /// Bytes of changes per second on a primary, or `None` if that is unknown.
+    pub(crate) write_rate: Option<u64>,
     /// How long a replica needs to get all data, in seconds.
     pub(crate) sync_s: u64,
 }
 
 impl Sizing {
-    /// With as few shards as the largest machine allows.
+    /// With as few shards as the largest machine allows, but no fewer than a measured cluster has.
     ///
     /// # Errors
     /// One line, if no number of them is enough.
     pub(crate) fn of(load: &Load) -> Result<Sizing, String> {
-        let mut sizings = (1..=SHARDS_MAX).map(|shards| Sizing::with(load, shards));
+        let current = load.shards.max(1);
+        let counts =
+            [current].into_iter().chain((current + 1).max(CLUSTER_SHARDS_MIN)..=SHARDS_MAX);
+        let mut sizings = counts.map(|shards| Sizing::with(load, shards));
         let fits = |sizing: &Sizing| sizing.node <= load.node_max;
         sizings.find(fits).ok_or_else(|| {
             format!("{SHARDS_MAX} shards are not enough: choose larger machines with --node")
@@ -80,11 +104,21 @@ impl Sizing {
     }
 
     fn with(load: &Load, shards: u64) -> Sizing {
-        let data = load.data.div_ceil(shards);
-        let write_rate = load.write_rate.div_ceil(shards);
+        let share = |total: u64, skew_percent: u64| {
+            let average = total.div_ceil(shards);
+            average.saturating_add(average.saturating_mul(skew_percent) / 100)
+        };
+        let traffic = |total: u64| share(total, load.traffic_skew_percent);
+        let data = share(load.data, load.data_skew_percent);
+        let write_rate = load.write_rate.map(traffic);
         let sync_s = data.div_ceil(load.sync_rate.max(1));
-        let is_followed = load.replicas > 0;
-        let stream = if is_followed { write_rate * load.outage_s.max(sync_s) } else { 0 };
+        // Without a write rate, the rule of thumb is the best estimate.
+        let written = write_rate.map_or(data / 5, |rate| rate * load.outage_s.max(sync_s));
+        let backlog = written.max(load.backlog_min).max(BACKLOG_BYTES_MIN);
+        let (backlog, stream) = match load.replicas {
+            0 => (0, 0),
+            _ => (backlog, backlog.max(OUTPUT_LIMIT_BYTES_MIN)),
+        };
         let others = load.clients.div_ceil(shards) * CLIENT_BYTES + SNAPSHOT_BYTES;
         let apart = stream + others + SYSTEM_BYTES;
         let limit = |node: u64| node.saturating_sub(apart) / (100 + IDLE_PERCENT) * 100;
@@ -93,15 +127,18 @@ impl Sizing {
         let node = sizes.find(|size| limit(*size) >= needed).unwrap_or(u64::MAX);
         Sizing {
             shards,
+            is_cluster: load.shards > 0 || shards > 1,
             data,
             idle: data / 100 * IDLE_PERCENT,
             stream,
+            backlog,
             others,
             system: SYSTEM_BYTES,
             node,
             maxmemory: limit(node) >> 20 << 20,
-            cores: (load.ops.div_ceil(shards) * REQUEST_US).div_ceil(1_000_000).max(1),
-            network: load.client_rate.div_ceil(shards) + write_rate * load.replicas,
+            cores: (traffic(load.ops) * REQUEST_US).div_ceil(1_000_000).max(1),
+            network: traffic(load.client_rate) + write_rate.unwrap_or(0) * load.replicas,
+            write_rate,
             sync_s,
         }
     }
@@ -132,7 +169,7 @@ impl Rule {
             node,
             maxmemory: node / 4 * 3,
             cores: load.ops.div_ceil(100_000).max(1),
-            network: load.client_rate + load.write_rate * load.replicas,
+            network: load.client_rate + load.write_rate.unwrap_or(0) * load.replicas,
         }
     }
 }
@@ -150,12 +187,14 @@ pub(crate) mod tests {
             keys: 0,
             ops: 100_000,
             client_rate: 100_000_000,
-            write_rate: 50_000_000,
+            write_rate: Some(50_000_000),
+            backlog_min: 2000,
             clients: 1000,
             replicas: 1,
             node_max: 128 * GB,
             outage_s: 60,
             sync_rate: 200_000_000,
+            ..Load::default()
         }
     }
 
@@ -187,6 +226,31 @@ pub(crate) mod tests {
         let fewer = Sizing::with(&load, sizing.shards - 1);
         assert!(fewer.node > load.node_max, "{fewer:?}");
         assert!(Sizing::of(&Load { node_max: GB, ..load }).is_err());
+    }
+
+    #[test]
+    fn replication_buffers_are_never_below_the_defaults() {
+        const MB: u64 = 1 << 20;
+        for (data, write_rate, backlog_min, expected) in [
+            (20 * GB, None, 0, (4 * GB, 4 * GB)),
+            (10 * MB, None, 0, (64 * MB, 256 * MB)),
+            (20 * GB, Some(0), 0, (64 * MB, 256 * MB)),
+            (GB, Some(5_000), 0, (64 * MB, 256 * MB)),
+            (GB, Some(2 * MB), 0, (120 * MB, 256 * MB)),
+            (GB, Some(5_000), 600 * MB, (600 * MB, 600 * MB)),
+        ] {
+            let load = Load { data, write_rate, backlog_min, ..example() };
+            let sizing = Sizing::of(&load).unwrap();
+            assert_eq!((sizing.backlog, sizing.stream), expected, "{load:?}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_is_sized_for_its_largest_shard() {
+        let sizing = Sizing::of(&Load { shards: 4, data_skew_percent: 100, ..example() }).unwrap();
+        assert_eq!((sizing.shards, sizing.data), (4, 10 * GB));
+        // Two shards would hold the data but could not fail over.
+        assert_eq!(Sizing::of(&Load { data: 120 * GB, ..example() }).unwrap().shards, 3);
     }
 
     #[test]

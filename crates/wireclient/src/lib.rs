@@ -20,6 +20,7 @@ pub mod info;
 pub mod json;
 pub mod member;
 mod secure;
+pub mod shard;
 pub mod slots;
 pub mod uri;
 mod way;

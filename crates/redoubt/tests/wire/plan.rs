@@ -1,13 +1,18 @@
 //! `redoubt plan` beside servers that hold what it plans for.
 
+use crate::cluster;
 use crate::server::{Server, request};
 use std::process::Command;
 
+/// The output of `redoubt plan`.
+fn plan(arguments: &[&str]) -> String {
+    let output = Command::new(Server::program()).arg("plan").args(arguments).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
 /// A figure of the plan for `words`.
 fn data(words: &[&str]) -> u64 {
-    let output = Command::new(Server::program()).args(["plan", "--json"]).args(words).output();
-    let output = output.unwrap();
-    let told = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let told = plan(&[&["--json"], words].concat());
     let figure = told.strip_prefix("{\"data\":").and_then(|rest| rest.split(',').next());
     figure.unwrap_or_else(|| panic!("{told}")).parse().unwrap()
 }
@@ -68,4 +73,36 @@ fn planned_memory_is_what_a_filled_server_uses() {
         let loaded = Server::start_in(dir, &[]).ok().unwrap();
         is_close(snapshot, loaded.info("used_memory") - empty, &format!("a loaded {kind}"));
     }
+}
+
+#[test]
+fn the_recommended_settings_keep_a_replica_connected() {
+    let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let _replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    let mut client = primary.connect();
+    let (idle, value) = (format!("127.0.0.1:{}", primary.port), "v".repeat(3 << 20));
+    client.call(&["set", "key", &value]);
+    for arguments in [&["--data", "20gb"][..], &["--keys", "1000", "--ops", "1"], &[&idle]] {
+        assert_eq!(client.call(&["wait", "1", "20000"]).as_integer(), Some(1));
+        let report = plan(arguments);
+        for name in ["repl-backlog-size", "client-output-buffer-limit"] {
+            let value = report.lines().find_map(|line| line.trim().strip_prefix(name));
+            client.set(name, value.unwrap_or_else(|| panic!("{report}")).trim());
+        }
+        client.call(&["set", "key", &value]);
+        assert_eq!(client.call(&["wait", "1", "20000"]).as_integer(), Some(1));
+        assert_eq!(primary.infos(["sync_full", "sync_partial_ok"]), [1, 0], "{report}");
+    }
+}
+
+#[test]
+fn a_cluster_is_planned_with_all_its_shards() {
+    let nodes = cluster::cluster();
+    // Slots 866, 9842 and 12182: one key in each shard.
+    for (node, key) in nodes.iter().zip(["hello", "1", "foo"]) {
+        node.ok(&format!("set {key} {}", "v".repeat(1 << 20)));
+    }
+    let report = plan(&[&format!("127.0.0.1:{}", nodes[3].server.port)]);
+    assert!(report.contains(" in 3 keys") && !report.contains("sentinel"), "{report}");
+    assert!(report.contains("machines: 6, a cluster of 3 primaries"), "{report}");
 }
