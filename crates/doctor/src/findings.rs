@@ -11,6 +11,7 @@ mod settings;
 mod slow;
 mod split;
 mod syncs;
+mod tls;
 
 use crate::seen::{Seen, Server};
 use base::HostPort;
@@ -66,6 +67,7 @@ type Rule = fn(&Seen, &mut Vec<Finding>);
 /// The worst first.
 const RULES: &[Rule] = &[
     split::two_primaries,
+    tls::mismatch,
     lost::silent,
     cluster::slots,
     cluster::bare_primaries,

@@ -5,6 +5,7 @@
 //!
 //! Invariants: nothing is changed, on no server; every wait is bounded.
 
+mod diagnosis;
 mod findings;
 mod options;
 mod report;

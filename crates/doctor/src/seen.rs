@@ -92,6 +92,25 @@ pub(crate) enum Why {
     Busy,
     /// It answers, but not us.
     Closed(String),
+    /// The port accepts connections and closes them without a reply; holds the client's error.
+    Dropped(String),
+    /// The TLS options do not match the port.
+    Tls(TlsProblem),
+}
+
+/// How the TLS options differ from what a port requires. Strings hold the client's error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum TlsProblem {
+    /// The port uses TLS and the client does not.
+    Required,
+    /// The client uses TLS and the port does not.
+    NotEnabled,
+    /// Both use TLS, and the handshake failed.
+    Handshake(String),
+    /// The server closed the connection after a handshake without a client certificate.
+    NoCertificate(String),
+    /// The server sent an alert after a handshake with a client certificate.
+    CertificateRejected(String),
 }
 
 impl Server {
@@ -108,6 +127,23 @@ impl Server {
     /// A number of INFO; 0 if it is not there.
     pub(crate) fn number(&self, field: &str) -> u64 {
         self.text(field).parse().unwrap_or(0)
+    }
+
+    /// The memory that counts towards `maxmemory`, which excludes replication and AOF buffers.
+    pub(crate) fn counted_memory(&self) -> u64 {
+        self.number("used_memory").saturating_sub(self.number("mem_not_counted_for_evict"))
+    }
+
+    /// The sum of `keys` or `expires` over all databases.
+    pub(crate) fn keyspace(&self, field: &str) -> u64 {
+        let databases =
+            self.info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':'));
+        let pairs =
+            databases.flat_map(|(_, row)| row.split(',').filter_map(|pair| pair.split_once('=')));
+        pairs
+            .filter(|(name, _)| *name == field)
+            .filter_map(|(_, count)| count.parse::<u64>().ok())
+            .sum()
     }
 
     /// A setting; empty if we could not ask.

@@ -1,10 +1,10 @@
 //! What one server or sentinel is asked.
 
+use crate::diagnosis;
 use crate::seen::{Sentinel, Server, Silent, Slow, Watched, Why};
 use base::HostPort;
 use resp::Value;
 use std::collections::{BTreeMap, HashSet};
-use std::io::ErrorKind;
 use std::time::Duration;
 use wireclient::{Client, ClientError, Way, info, member};
 
@@ -30,10 +30,11 @@ pub(crate) fn visit(way: &Way, at: &HostPort) -> Visit {
 }
 
 fn ask(way: &Way, at: &HostPort) -> Result<Visit, Why> {
-    let mut client = way.connect(at, PATIENCE).map_err(|error| why(&error))?;
-    let answer = client.call(&["INFO", "everything"]).map_err(|error| why(&error))?;
+    let why = |error: ClientError| diagnosis::cause(way, at, &error);
+    let mut client = way.connect(at, PATIENCE).map_err(why)?;
+    let answer = client.call(&["INFO", "everything"]).map_err(why)?;
     if let Some(error) = answer.as_error() {
-        return Err(if error.starts_with("BUSY") { Why::Busy } else { Why::Closed(error.into()) });
+        return Err(diagnosis::rejection(&error));
     }
     let info = answer.as_text().unwrap_or_default().into_owned();
     if info::field(&info, "redis_mode") == Some("sentinel") {
@@ -53,20 +54,6 @@ fn ask(way: &Way, at: &HostPort) -> Result<Visit, Why> {
 
 fn rest(client: &mut Client, words: &[&str]) -> Value {
     client.call(words).ok().filter(|answer| answer.as_error().is_none()).unwrap_or(Value::Null)
-}
-
-fn why(error: &ClientError) -> Why {
-    match error {
-        ClientError::Connect { source, .. } => match source.kind() {
-            ErrorKind::ConnectionRefused => Why::Refused,
-            _ => Why::Unreachable(base::reason(source)),
-        },
-        ClientError::TimedOut => Why::Mute,
-        ClientError::Refused(text) if text.starts_with("BUSY") => Why::Busy,
-        ClientError::Refused(text) => Why::Closed(text.clone()),
-        ClientError::Closed => Why::Refused,
-        other => Why::Unreachable(other.to_string()),
-    }
 }
 
 /// The pairs of a map, or of a list that stands for one, as text.

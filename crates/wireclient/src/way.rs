@@ -102,6 +102,11 @@ impl Way {
         })
     }
 
+    /// The TLS configuration, or `None` for plaintext connections.
+    pub fn connector(&self) -> Option<&Connector> {
+        self.tls.as_ref().map(|(connector, _)| connector)
+    }
+
     /// The password of this moment.
     fn password(&self) -> Result<Option<String>, ClientError> {
         let Some(file) = &self.password_file else { return Ok(self.password.clone()) };

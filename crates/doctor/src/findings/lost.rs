@@ -6,15 +6,18 @@ use crate::seen::{Seen, Sentinel, Server, Silent, Watched, Why};
 /// Everybody who is silent.
 pub(super) fn silent(seen: &Seen, findings: &mut Vec<Finding>) {
     for silent in &seen.silent {
-        let mut finding = Finding { evidence: vec![evidence(&silent.why)], ..Finding::default() };
+        let Some(evidence) = evidence(&silent.why) else { continue };
+        let mut finding = Finding { evidence: vec![evidence], ..Finding::default() };
         let watching = watching(seen, silent);
         let member = seen
             .servers
             .iter()
             .flat_map(|server| &server.members)
             .find(|member| member.host == silent.at.host && member.port == silent.at.port);
-        if let Why::Closed(_) = silent.why {
-            closed(silent, &mut finding);
+        if let Why::Closed(reply) = &silent.why {
+            closed(silent, reply, &mut finding);
+        } else if let Why::Dropped(_) = silent.why {
+            dropped(silent, &mut finding);
         } else if silent.why == Why::Busy {
             busy(silent, &mut finding);
         } else if seen.has_sentinel(&silent.at) {
@@ -38,14 +41,17 @@ pub(super) fn silent(seen: &Seen, findings: &mut Vec<Finding>) {
     }
 }
 
-fn evidence(why: &Why) -> String {
-    match why {
+/// Returns `None` for TLS problems, which have their own rule.
+fn evidence(why: &Why) -> Option<String> {
+    Some(match why {
         Why::Refused => "nothing listens there: its process has ended".to_owned(),
         Why::Unreachable(text) => format!("no connection comes about: {text}"),
         Why::Mute => "it takes connections and does not answer: it stands still".to_owned(),
         Why::Busy => "it runs a script, and answers BUSY to everything else".to_owned(),
         Why::Closed(text) => format!("it answers: {text}"),
-    }
+        Why::Dropped(error) => format!("the port is open, but the request failed: {error}"),
+        Why::Tls(_) => return None,
+    })
 }
 
 type Word<'s> = (&'s Sentinel, &'s Watched);
@@ -77,7 +83,26 @@ fn anybody(seen: &Seen) -> String {
     seen.servers.first().map(|server| server.at().to_string()).unwrap_or_default()
 }
 
-fn closed(silent: &Silent, finding: &mut Finding) {
+fn dropped(silent: &Silent, finding: &mut Finding) {
+    finding.name = "connection-closed";
+    finding.cause = format!("{} accepts connections but sends no valid reply", silent.at);
+    finding.mend = vec![
+        Step::by_hand(
+            "if the port uses TLS, check --tls, --cacert, --cert and --key; the server logs the cause",
+        ),
+        Step::by_hand(
+            "if the address is a proxy or a forwarded port, check that its server is running",
+        ),
+    ];
+}
+
+fn closed(silent: &Silent, reply: &str, finding: &mut Finding) {
+    if reply.starts_with("ERR max number of clients") {
+        finding.name = "connections-full";
+        finding.cause = format!("{} has no connections left", silent.at);
+        finding.mend.push(Step::by_hand("close idle clients, or raise maxclients"));
+        return;
+    }
     finding.name = "no-access";
     finding.cause = format!("{} does not let us in", silent.at);
     let what = "give the password in REDISCLI_AUTH or by --password, and the user by --user";
@@ -237,6 +262,8 @@ mod tests {
         for (why, name, expected) in [
             (Why::Busy, "script-blocks", &["1: SCRIPT KILL"][..]),
             (Why::Closed("NOAUTH Authentication required.".to_owned()), "no-access", &[]),
+            (Why::Closed("ERR max number of clients reached".to_owned()), "connections-full", &[]),
+            (Why::Dropped("server closed the connection".to_owned()), "connection-closed", &[]),
         ] {
             let mut seen = without(watched(), 1);
             seen.silent[0].why = why;

@@ -8,6 +8,8 @@ use wireclient::bytes;
 const SHARE_PERCENT: u64 = 75;
 /// So much of `maxmemory` is as good as all.
 const FULL_PERCENT: u64 = 90;
+/// After OOM errors, a `volatile-*` policy counts as working only if more than this share of the keys can be evicted.
+const EVICTABLE_PERCENT: u64 = 1;
 /// Memory that lies idle between keys is told of from here on.
 const WASTE_BYTES_MIN: u64 = 100 << 20;
 /// `mem_fragmentation_ratio`, times 100.
@@ -19,36 +21,65 @@ fn is_above(part: u64, whole: u64, percent: u64) -> bool {
 
 /// Writes are refused, or soon will be.
 pub(super) fn full(seen: &Seen, findings: &mut Vec<Finding>) {
-    for server in seen.primaries() {
-        let (used, limit) = (server.number("used_memory"), server.number("maxmemory"));
+    for server in seen.primaries().filter(|server| is_full(server)) {
+        let (used, limit) = (server.counted_memory(), server.number("maxmemory"));
         let policy = server.text("maxmemory_policy");
         let refused = refused(server);
-        // A cache is full at all times, and makes room.
-        let is_cache = policy != "noeviction" && refused == 0;
-        if limit == 0 || is_cache || !is_above(used, limit, FULL_PERCENT) {
-            continue;
-        }
         let mut evidence =
             vec![format!("{} of {} are used, with {policy}", bytes(used), bytes(limit))];
         if refused > 0 {
             evidence.push(format!("{refused} writes were refused with OOM"));
         }
-        let (room, wanted) =
-            (server.number("total_system_memory"), (used * 2).next_multiple_of(1 << 20));
-        let has_room = !is_above(wanted, room, SHARE_PERCENT);
+        let raised = raised_limit(server);
         let mut mend = Vec::new();
-        if has_room {
-            let what = "give it more";
-            mend.extend(set(what, group(seen, server), "maxmemory", &wanted.to_string()));
+        if let Some(raised) = raised {
+            // A replica that has a higher limit, or none, is left unchanged.
+            let is_lower = |node: &&Server| (1..raised).contains(&node.number("maxmemory"));
+            let nodes = group(seen, server).into_iter().filter(is_lower);
+            mend.extend(set("give it more", nodes, "maxmemory", &raised.to_string()));
         }
         mend.push(Step::ask("see which keys are large", server.at(), "--memkeys"));
-        if !has_room {
+        if raised.is_none() {
             let what = "add shards, or, if it is a cache, let it make room: CONFIG SET maxmemory-policy allkeys-lru";
             mend.push(Step::by_hand(what));
         }
         let cause = format!("{} has no memory left for writes", server.at());
         findings.push(Finding { name: "memory-full", cause, evidence, mend });
     }
+}
+
+/// Whether the server is close to `maxmemory` and cannot evict. A cache that can evict is healthy when it is full.
+fn is_full(server: &Server) -> bool {
+    let (used, limit) = (server.counted_memory(), server.number("maxmemory"));
+    let (keys, expiring) = (server.keyspace("keys"), server.keyspace("expires"));
+    // The OOM counter alone proves nothing: it may date from an earlier policy or limit.
+    let can_evict = match server.text("maxmemory_policy").split('-').next() {
+        Some("allkeys") => keys > 0 || used <= limit,
+        Some("volatile") if refused(server) > 0 => is_above(expiring, keys, EVICTABLE_PERCENT),
+        Some("volatile") => expiring > 0,
+        _ => false,
+    };
+    limit > 0 && !can_evict && is_above(used, limit, FULL_PERCENT)
+}
+
+/// The higher `maxmemory` for a full server, if its host has enough memory.
+fn raised_limit(server: &Server) -> Option<u64> {
+    let raised = (server.counted_memory() * 2).next_multiple_of(1 << 20);
+    (!is_above(raised, server.number("total_system_memory"), SHARE_PERCENT)).then_some(raised)
+}
+
+/// The `maxmemory` for a server that has none and is about to exhaust the memory of its host.
+fn missing_limit(server: &Server) -> Option<u64> {
+    let (taken, total) = (server.number("used_memory_rss"), server.number("total_system_memory"));
+    let is_needed =
+        server.number("maxmemory") == 0 && total > 0 && is_above(taken, total, SHARE_PERCENT);
+    is_needed.then_some((total * SHARE_PERCENT / 100) & !((1 << 20) - 1))
+}
+
+/// The `maxmemory` of a primary after the fixes of this module. Other rules use it so that their fixes agree.
+pub(super) fn proposed_limit(primary: &Server) -> u64 {
+    let proposed = if is_full(primary) { raised_limit(primary) } else { missing_limit(primary) };
+    proposed.unwrap_or_else(|| primary.number("maxmemory"))
 }
 
 /// How many commands were refused since there was no memory.
@@ -62,10 +93,7 @@ pub(super) fn no_limit(seen: &Seen, findings: &mut Vec<Finding>) {
     for server in &seen.servers {
         let (taken, room) =
             (server.number("used_memory_rss"), server.number("total_system_memory"));
-        if server.number("maxmemory") > 0 || room == 0 || !is_above(taken, room, SHARE_PERCENT) {
-            continue;
-        }
-        let limit = (room * SHARE_PERCENT / 100) & !((1 << 20) - 1);
+        let Some(limit) = missing_limit(server) else { continue };
         let mut mend = set("refuse writes before that", [server], "maxmemory", &limit.to_string());
         mend.push(Step::ask("see which keys are large", server.at(), "--memkeys"));
         findings.push(Finding {
@@ -107,7 +135,10 @@ mod tests {
     use crate::seen::tests::{primary, replica};
 
     fn seen(fields: &str) -> Seen {
-        Seen { servers: vec![primary(1, fields, &[2]), replica(2, "", 1)], ..Seen::default() }
+        Seen {
+            servers: vec![primary(1, fields, &[2]), replica(2, "maxmemory:100", 1)],
+            ..Seen::default()
+        }
     }
 
     #[test]
@@ -129,6 +160,48 @@ mod tests {
                 let more = [1, 2].map(|port| format!("{port}: CONFIG SET maxmemory 1048576"));
                 assert_eq!(words(&findings[0])[..2], more);
             }
+        }
+    }
+
+    #[test]
+    fn a_full_cache_is_healthy() {
+        for fields in [
+            "used_memory:104\r\nmaxmemory_policy:allkeys-lru\r\ndb0:keys=9,expires=0,avg_ttl=0",
+            "used_memory:100\r\nmaxmemory_policy:allkeys-lfu\r\ndb0:keys=9,expires=0\r\nerrorstat_OOM:count=3",
+            "used_memory:101\r\nmaxmemory_policy:volatile-ttl\r\ndb3:keys=9,expires=5\r\nerrorstat_OOM:count=3",
+            "used_memory:150\r\nmem_not_counted_for_evict:90\r\nmaxmemory_policy:noeviction",
+        ] {
+            let seen = seen(&format!("maxmemory:100\r\n{fields}"));
+            assert_eq!(super::super::all(&seen), [], "{fields}");
+        }
+    }
+
+    #[test]
+    fn all_fixes_agree_on_the_limit_of_a_replica() {
+        const MB: u64 = 1 << 20;
+        // The primary's limit, the memory of its host, the replica's limit, and the proposed limits of the replica.
+        for (limit, host, replica_limit, expected) in [
+            (20, 1000, 20, &[40][..]),
+            (20, 1000, 10, &[40, 40]),
+            (20, 1000, 64, &[]),
+            (20, 1000, 0, &[]),
+            (20, 40, 10, &[20]),
+            (0, 24, 10, &[18]),
+        ] {
+            let fields = format!(
+                "used_memory:{0}\r\nused_memory_rss:{0}\r\nmaxmemory:{1}\r\ntotal_system_memory:{2}\r\n\
+                 maxmemory_policy:noeviction",
+                20 * MB,
+                limit * MB,
+                host * MB
+            );
+            let mut seen = seen(&fields);
+            seen.servers[1] = replica(2, &format!("maxmemory:{}", replica_limit * MB), 1);
+            let commands: Vec<_> = super::super::all(&seen).iter().flat_map(words).collect();
+            let limits =
+                commands.iter().filter_map(|line| line.strip_prefix("2: CONFIG SET maxmemory "));
+            let limits: Vec<_> = limits.map(|limit| limit.parse::<u64>().unwrap() / MB).collect();
+            assert_eq!(limits, expected, "{commands:?}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! The usual mistakes of configuration, and what follows from them.
 
-use super::{Finding, Step, group, set};
+use super::{Finding, Step, group, memory, set};
 use crate::seen::{Seen, Server};
 use wireclient::bytes;
 
@@ -99,13 +99,14 @@ pub(super) fn writable_replica(seen: &Seen, findings: &mut Vec<Finding>) {
 /// A replica that could not hold the data once it is the primary.
 pub(super) fn smaller_replica(seen: &Seen, findings: &mut Vec<Finding>) {
     for primary in seen.primaries() {
-        let used = primary.number("used_memory");
+        let (used, primary_limit) = (primary.counted_memory(), primary.number("maxmemory"));
         for replica in seen.followers(primary) {
             let limit = replica.number("maxmemory");
-            if limit == 0 || limit >= used {
+            // A full primary is briefly above its own limit, so usage alone does not make a replica smaller.
+            if limit == 0 || limit >= used || (1..=limit).contains(&primary_limit) {
                 continue;
             }
-            let wanted = primary.text("maxmemory");
+            let wanted = memory::proposed_limit(primary).to_string();
             findings.push(Finding {
                 name: "smaller-replica",
                 cause: format!("{} could not take the place of {}", replica.at(), primary.at()),
@@ -114,7 +115,7 @@ pub(super) fn smaller_replica(seen: &Seen, findings: &mut Vec<Finding>) {
                     bytes(limit),
                     bytes(used)
                 )],
-                mend: set("give it as much", [replica], "maxmemory", wanted),
+                mend: set("give it as much", [replica], "maxmemory", &wanted),
             });
         }
     }

@@ -1,7 +1,9 @@
 //! `redoubt doctor` as a program: whom it finds, what it says and how it ends. `cargo xtask interop` has it mend groups.
 
 use crate::server::Server;
+use std::fs;
 use std::process::Command;
+use transport::tls::authority::{Authority, Term};
 
 /// Exit code and what was said, errors behind.
 fn doctor(words: &[&str]) -> (Option<i32>, String) {
@@ -39,4 +41,41 @@ fn nobody_there_and_a_closed_door_are_told_apart() {
     drop(closed);
     let (code, told) = doctor(&["--json", &address]);
     assert!(code == Some(2) && told.contains("\"silent\":[\"127.0.0.1:"), "{told}");
+}
+
+#[test]
+fn a_tls_mismatch_is_not_reported_as_a_dead_process() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        fs::write(&path, text).unwrap();
+        path.display().to_string()
+    };
+    let [[ca, cert, key], [other_ca, other_cert, other_key]] = ["own", "other"].map(|name| {
+        let ca = Authority::new(name).unwrap();
+        let issued = ca.issue("node", &["localhost", "127.0.0.1"], Term::Open).unwrap();
+        [("ca", ca.certificate()), ("crt", &issued.certificate), ("key", &issued.key)]
+            .map(|(kind, text)| write(&format!("{name}.{kind}"), text))
+    });
+    let port = ports::free(1).unwrap().to_string();
+    let files = ["--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-ca-cert-file", &ca];
+    let server = Server::start(&[&files[..], &["--tls-port", &port]].concat());
+    let (tls, plaintext) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{}", server.port));
+    for (arguments, expected) in [
+        (&[&*tls][..], "tls-required"),
+        (&[&tls, "--password", "secret"], "tls-required"),
+        (&[&plaintext, "--tls", "--cacert", &ca], "tls-not-enabled"),
+        (&[&tls, "--tls", "--cacert", &ca], "tls-client-certificate"),
+        (&[&tls, "--tls", "--cacert", &other_ca], "tls-handshake-failed"),
+        (
+            &[&tls, "--tls", "--cacert", &ca, "--cert", &other_cert, "--key", &other_key],
+            "tls-client-certificate",
+        ),
+    ] {
+        let (code, report) = doctor(&[arguments, &["--json"]].concat());
+        assert_eq!((code, report.matches("\"name\"").count()), (Some(2), 1), "{report}");
+        assert!(report.contains(&format!("\"name\":\"{expected}\"")), "{arguments:?}: {report}");
+    }
+    let (_, report) = doctor(&[&tls, "--tls", "--cacert", &ca, "--cert", &cert, "--key", &key]);
+    assert!(report.starts_with(&format!("primary {tls}")), "{report}");
 }
