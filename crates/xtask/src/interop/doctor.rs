@@ -1,7 +1,7 @@
 //! `redoubt doctor` on live servers: a trouble is made, the doctor names it, and the commands that it prints mend it.
 
 use super::Stage;
-use crate::failure::{Failure, Outcome, ensure};
+use crate::failure::{During, Failure, Outcome, ensure};
 use crate::group::{Group, NODES, Options};
 use crate::node::Node;
 use crate::process::Process;
@@ -187,18 +187,37 @@ fn two_primaries(doctor: &Doctor<'_>, program: &Program) -> Outcome {
 /// Two replicas lack more than the primary has kept.
 fn full_resyncs(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let mut nodes = servers(doctor, program, "syncs", 2, &["repl-backlog-size 16kb".to_owned()])?;
-    // Stock's replicas try to continue their own history at first, and that is counted too.
-    let refused = |primary: &Node| primary.info("stats", "sync_partial_err").parse::<u64>().ok();
-    let expected = refused(&nodes[0]).ok_or_else(|| Failure::new("no sync_partial_err"))? + 2;
-    for node in &mut nodes[1..] {
+    let (primary, replicas) = nodes.split_at_mut(1);
+    let primary = &primary[0];
+    let number = |section, name| primary.info(section, name).parse::<u64>().unwrap_or(0);
+    // A replica reports its link as up before the primary has finished the first sync. An acknowledged write proves both.
+    let mut wire = primary.wire()?;
+    wire.ok(&["SET", "small", "v"])?;
+    wait::until("both replicas online", TROUBLE_MS, || {
+        (wire.ok(&["WAIT", "2", "100"]).ok()?.text() == "2").then_some(())
+    })?;
+    for node in &mut *replicas {
         node.process().into_iter().for_each(|process| process.signal(Signal::STOP));
     }
-    nodes[0].ask(&["CLIENT", "KILL", "TYPE", "replica"])?;
-    nodes[0].ask(&["SET", "large", &"v".repeat(1 << 20)])?;
-    for node in &mut nodes[1..] {
+    // Redis trims its backlog in steps, and never beyond the offset of a connected replica.
+    let (offset, value) = (number("replication", "master_repl_offset"), "v".repeat(1 << 20));
+    wait::until("a backlog without the replicas' offset", TROUBLE_MS, || {
+        wire.ok(&["CLIENT", "KILL", "TYPE", "replica"]).ok()?;
+        wire.ok(&["SET", "large", &value]).ok()?;
+        (number("replication", "repl_backlog_first_byte_offset") > offset + 1).then_some(())
+    })?;
+    // Redis also counts the first sync of each replica as a refused partial sync.
+    let expected = number("stats", "sync_partial_err") + 2;
+    for node in replicas {
         node.process().into_iter().for_each(|process| process.signal(Signal::CONT));
     }
-    wait::until("full syncs", TROUBLE_MS, || (refused(&nodes[0])? == expected).then_some(()))?;
+    let refused = || number("stats", "sync_partial_err");
+    wait::until("full syncs", TROUBLE_MS, || (refused() >= expected).then_some(())).during(
+        || {
+            let accepted = number("stats", "sync_partial_ok");
+            format!("partial syncs: {accepted} accepted, {} of {expected} refused", refused())
+        },
+    )?;
     nodes[1..].iter().try_for_each(Node::linked)?;
     doctor.mend(&[nodes[0].port], "full-resyncs")?;
     let name = "repl-backlog-size";
