@@ -2,6 +2,7 @@
 
 use crate::process::Process;
 use crate::writes::Writer;
+use base::clock;
 use resp::Value;
 use rustix::process::Signal;
 use std::thread;
@@ -12,10 +13,28 @@ use wireclient::{Group, Way, info};
 const READS: usize = 100;
 /// How long it may take to answer them when it goes on.
 const ANSWER: Duration = Duration::from_secs(10);
+/// How long a manual failover of a shard may take. The nodes abort it after 5 s.
+const SHARD_FAILOVER_MAX_MS: u64 = 15_000;
+/// The time between two checks of the replica's role.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// FAILOVER. Gives the number of stale reads, as the others do: there can be none.
 pub(crate) fn hand_over(way: &Way, group: &Group) -> Result<u64, String> {
     way.ask(&group.primary, &["FAILOVER"]).map(|_| 0)
+}
+
+/// Sends CLUSTER FAILOVER to a replica and waits for its promotion. There can be no stale reads.
+pub(crate) fn fail_over_shard(way: &Way, group: &Group) -> Result<u64, String> {
+    let replica = group.replicas.first().ok_or("the shard has no replica")?;
+    way.ask(replica, &["CLUSTER", "FAILOVER"])?;
+    let started = clock::monotonic();
+    while !Group::find(way, replica, None).is_ok_and(|group| group.primary == *replica) {
+        if clock::monotonic().since(started).0 > SHARD_FAILOVER_MAX_MS {
+            return Err(format!("CLUSTER FAILOVER did not promote {replica}; see its log"));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(0)
 }
 
 /// The primary's process, which must be one of this machine.
@@ -49,7 +68,7 @@ pub(crate) fn pause(
     let told = writer.told();
     drop(stopped);
     let mut stale = 0;
-    while let Ok(answer) = client.receive() {
+    for answer in (0..READS).map_while(|_| client.receive().ok()) {
         let number = answer.as_text().and_then(|text| text.parse::<u64>().ok());
         stale += u64::from(matches!(answer, Value::Bulk(_)) && number.is_some_and(|n| n < told));
     }

@@ -1,8 +1,10 @@
 //! A group before and after a fault: how many full syncs it took, and when it is whole again.
 
+use crate::target::Target;
 use base::HostPort;
 use std::thread;
 use std::time::Duration;
+use wireclient::slots::Slots;
 use wireclient::{Group, Way, info};
 
 /// How long a group may take to be whole after a fault: servers are started again and load their data.
@@ -26,12 +28,14 @@ pub(crate) fn full_syncs_since(group: &Group, way: &Way, before: &[(HostPort, u6
     now.map(|(node, count)| count.checked_sub(then(&node).unwrap_or(0)).unwrap_or(count)).sum()
 }
 
-/// Waits until one of `nodes` is a primary with so many replicas, all of them in step.
+/// Waits until one of `nodes` is a primary with so many replicas, all of them in step. With `slots`, the nodes are a
+/// shard, and the rest of the cluster must be healthy too.
 pub(crate) fn wait_for_whole(
     way: &Way,
     nodes: &[HostPort],
     replicas: usize,
-) -> Result<Group, String> {
+    slots: Option<&Slots>,
+) -> Result<Target, String> {
     let began = base::clock::monotonic();
     loop {
         let mut lack = String::new();
@@ -41,10 +45,11 @@ pub(crate) fn wait_for_whole(
                     let count = group.replicas.len();
                     return Err(format!("{} has {count} of {replicas} replicas", group.primary));
                 }
-                group.check(way).map(|()| group)
+                let target = Target { group, slots: slots.cloned() };
+                target.check(way).map(|()| target)
             });
             match found {
-                Ok(group) => return Ok(group),
+                Ok(target) => return Ok(target),
                 Err(text) => lack = text,
             }
         }

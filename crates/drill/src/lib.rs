@@ -1,18 +1,20 @@
-//! `redoubt drill`: planned failures on a live group, and what they cost whoever writes to it.
+//! `redoubt drill`: planned failures on a live group or cluster, and what they cost whoever writes to it.
 //!
 //! One round is one fault. A writer of our own counts up under a key of its own ([`writes`]); what it was told and
 //! does not find again is lost. A round begins only on a group that can spare a node, and ends when it can again, so
-//! that a drill adds no fault to one that is there.
+//! that a drill adds no fault to one that is there. In a cluster, each round targets the next shard ([`target`]).
 //!
 //! Invariants: a process is signalled only if it is the one that serves the address ([`process`]); a stopped one goes on
 //! whatever happens to the drill but its own kill; the key is deleted at the end, and expires if the drill is killed.
 
+mod cluster;
 mod faults;
 mod group;
 mod options;
 mod page;
 mod process;
 mod report;
+mod target;
 mod throwaway;
 mod writes;
 
@@ -22,6 +24,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
+use target::Target;
 use throwaway::Throwaway;
 use wireclient::{Group, Way};
 use writes::Writer;
@@ -60,20 +63,20 @@ pub fn run(program: &str, words: &[OsString]) -> i32 {
 /// One line about what kept it from going on.
 fn drill(options: &Options) -> Result<bool, String> {
     let throwaway = options.on_up.then(Throwaway::start).transpose()?;
-    let from = throwaway.as_ref().map_or(&options.address, |group| &group.address);
     let way = Way::new(&options.login)?;
-    let mut group = match &throwaway {
-        Some(_) => group::wait_for_whole(&way, std::slice::from_ref(from), throwaway::REPLICAS)?,
-        None => Group::find(&way, from, options.name.as_deref())?,
+    let (mut targets, skipped) = match &throwaway {
+        Some(throwaway) => {
+            let nodes = std::slice::from_ref(&throwaway.address);
+            (vec![group::wait_for_whole(&way, nodes, throwaway::REPLICAS, None)?], 0)
+        }
+        None => Target::discover(&way, options)?,
     };
-    group.check(&way)?;
-    let mut report = Report::new(&group);
+    targets.iter().take(options.count.max(1)).try_for_each(|target| target.check(&way))?;
     if !options.json {
-        tell(&report.head())?;
+        tell(&report::head(&targets, skipped))?;
     }
-    let writer = Writer::start(&way, group.nodes())?;
-    let result = rounds(options, &way, &mut group, &writer, &mut report);
-    writer.finish(&way, &group);
+    let mut report = Report::default();
+    let result = rounds(options, &way, &mut targets, &mut report);
     let is_good = result.as_ref().is_ok_and(|()| report.is_good(options.budget_ms));
     let text = if options.json { report.json() } else { report.summary(options.budget_ms) };
     tell(&text)?;
@@ -87,14 +90,19 @@ fn drill(options: &Options) -> Result<bool, String> {
 fn rounds(
     options: &Options,
     way: &Way,
-    group: &mut Group,
-    writer: &Writer,
+    targets: &mut [Target],
     report: &mut Report,
 ) -> Result<(), String> {
     for number in 1..=options.count {
         let fault = options.faults[(number - 1) % options.faults.len()];
-        thread::sleep(CALM);
-        let round = round(options, way, group, writer, fault)?;
+        let target = &mut targets[(number - 1) % targets.len()];
+        // An earlier round may have moved a replica to another shard.
+        target.group = Group::find(way, &target.group.primary, None)?;
+        target.check(way)?;
+        let writer = Writer::start(way, target);
+        let round = round(options, way, target, &writer, fault);
+        writer.finish(way, &target.group);
+        let round = round?;
         if !options.json {
             tell(&report::line(number, &round))?;
         }
@@ -110,22 +118,27 @@ fn rounds(
 fn round(
     options: &Options,
     way: &Way,
-    group: &mut Group,
+    target: &mut Target,
     writer: &Writer,
     fault: Fault,
 ) -> Result<Round, String> {
+    writer.wait_for_more()?;
+    thread::sleep(CALM);
+    let group = &target.group;
     let syncs = group::full_syncs(group, way);
     let (from, began) = (group.primary.clone(), base::clock::monotonic());
     let began_unix = base::clock::unix();
     writer.mark();
     let stale = match fault {
+        Fault::Handover if target.slots.is_some() => faults::fail_over_shard(way, group)?,
         Fault::Handover => faults::hand_over(way, group)?,
         Fault::Kill => faults::kill(way, group)?,
         Fault::Pause => faults::pause(way, group, writer, options.pause)?,
     };
     writer.wait_for_more()?;
     let count = group.replicas.len();
-    *group = group::wait_for_whole(way, &group.nodes(), count)?;
+    *target = group::wait_for_whole(way, &group.nodes(), count, target.slots.as_ref())?;
+    let group = &target.group;
     let whole_ms = base::clock::monotonic().since(began).0;
     thread::sleep(CALM);
     let since = writer.since_mark();

@@ -9,14 +9,15 @@ use wireclient::Login;
 
 /// What `--help` prints.
 pub(crate) const HELP: &str = "\
-Causes planned failures in a live group, and measures what they cost clients that write to it.
+Causes planned failures in a live group or cluster, and measures what they cost clients that write to it.
 
 The group must be whole: a drill on one that lacks a node is refused. Killed servers have to be
-started again by whoever runs them, as redoubt up and systemd do.
+started again by whoever runs them, as redoubt up and systemd do. In a cluster, each fault
+targets the next shard that has a replica, starting with the shard of ADDRESS.
 
 Usage: redoubt drill [OPTIONS] [ADDRESS]
 
-  ADDRESS                any server or sentinel of the group, HOST:PORT or redis://... (127.0.0.1:6379)
+  ADDRESS                any server, sentinel or cluster node, HOST:PORT or redis://... (127.0.0.1:6379)
 
 Options:
   --fault FAULTS         handover: the primary hands its role to a replica (the usual one);

@@ -1,9 +1,10 @@
 //! The figures of a drill, as text and as JSON.
 
 use crate::options::Fault;
+use crate::target::Target;
 use base::{HostPort, Millis};
 use std::fmt::Write;
-use wireclient::{Group, json};
+use wireclient::json;
 
 /// One fault and what it cost.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,23 +27,12 @@ pub(crate) struct Round {
 }
 
 /// All rounds so far.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Report {
-    group: Group,
     pub(crate) rounds: Vec<Round>,
 }
 
 impl Report {
-    pub(crate) fn new(group: &Group) -> Report {
-        Report { group: group.clone(), rounds: Vec::new() }
-    }
-
-    /// Which group it is.
-    pub(crate) fn head(&self) -> String {
-        let replicas: Vec<String> = self.group.replicas.iter().map(HostPort::to_string).collect();
-        format!("primary {}, replicas {}\n", self.group.primary, replicas.join(" and "))
-    }
-
     pub(crate) fn sum(&self, figure: impl Fn(&Round) -> u64) -> u64 {
         self.rounds.iter().map(figure).sum()
     }
@@ -110,6 +100,22 @@ impl Report {
     }
 }
 
+/// Lists the targets, and the number of shards that are `skipped`.
+pub(crate) fn head(targets: &[Target], skipped: usize) -> String {
+    let mut text = String::new();
+    for Target { group, slots } in targets {
+        let replicas: Vec<String> = group.replicas.iter().map(HostPort::to_string).collect();
+        let slots =
+            slots.as_ref().map(|slots| format!(", {} slots", slots.len())).unwrap_or_default();
+        let _ =
+            writeln!(text, "primary {}, replicas {}{slots}", group.primary, replicas.join(" and "));
+    }
+    if skipped > 0 {
+        let _ = writeln!(text, "shards skipped because they have no replica: {skipped}");
+    }
+    text
+}
+
 /// One round, as it is told when it ends.
 pub(crate) fn line(number: usize, round: &Round) -> String {
     format!(
@@ -145,9 +151,8 @@ pub(crate) mod tests {
             stale: 0,
             full_syncs: 1,
         };
-        let group = Group { primary: at(1), replicas: vec![at(2), at(3)] };
         let later = Round { fault: Fault::Handover, gap_ms: 10, ..round.clone() };
-        Report { group, rounds: vec![round, later] }
+        Report { rounds: vec![round, later] }
     }
 
     #[test]

@@ -3,14 +3,17 @@
 //! A server answers a write with the number that it has reached. One that is not above what was told before has lost
 //! the writes between: whoever was promoted never had them.
 
+use crate::target::Target;
 use base::lock::{Mutex, Rank};
 use base::random::Random;
 use base::{HostPort, Millis, RunId, clock};
+use keyspace::Slot;
 use resp::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use wireclient::slots::Slots;
 use wireclient::{Client, Group, Way};
 
 /// Between two writes, and before another server is tried.
@@ -64,20 +67,15 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Begins to write to whichever of `nodes` is the primary.
-    ///
-    /// # Errors
-    /// One line if none takes a write.
-    pub(crate) fn start(way: &Way, nodes: Vec<HostPort>) -> Result<Writer, String> {
-        let key = format!("redoubt-drill:{}", RunId::generate(&mut Random::from_system()));
+    /// Starts writing to whichever node of `target` is the primary.
+    pub(crate) fn start(way: &Way, target: &Target) -> Writer {
+        let (key, nodes) = (unique_key(target.slots.as_ref()), target.group.nodes());
         let tally = Tally { last: clock::monotonic(), ..Tally::default() };
         let tally = Mutex::new(Rank::Leaf, tally);
         let shared = Arc::new(Shared { tally, stops: AtomicBool::new(false) });
         let (theirs, way, counter) = (Arc::clone(&shared), way.clone(), key.clone());
         let thread = thread::spawn(move || write(&theirs, &way, &nodes, &counter));
-        let writer = Writer { shared, thread, key };
-        writer.wait_for_more()?;
-        Ok(writer)
+        Writer { shared, thread, key }
     }
 
     /// From here on counts what [`Writer::since_mark`] gives.
@@ -100,7 +98,11 @@ impl Writer {
         let (before, began) = (self.since_mark().acknowledged, clock::monotonic());
         while self.since_mark().acknowledged < before + 2 {
             if clock::monotonic().since(began).0 > OUTAGE_MAX_MS {
-                return Err("no server of the group takes writes".to_owned());
+                let seconds = OUTAGE_MAX_MS / 1000;
+                return Err(format!(
+                    "no node accepted a write to {} for {seconds} s; run redoubt doctor",
+                    self.key
+                ));
             }
             thread::sleep(PAUSE);
         }
@@ -113,6 +115,17 @@ impl Writer {
         let _ = self.thread.join();
         // It expires if nobody can be told.
         let _ = way.ask(&group.primary, &["DEL", &self.key]);
+    }
+}
+
+/// Returns a random key, in one of `slots` if they are given. `slots` must not be empty.
+fn unique_key(slots: Option<&Slots>) -> String {
+    let mut random = Random::from_system();
+    loop {
+        let key = format!("redoubt-drill:{}", RunId::generate(&mut random));
+        if slots.is_none_or(|slots| slots.contains(Slot::of(key.as_bytes()).0)) {
+            return key;
+        }
     }
 }
 
