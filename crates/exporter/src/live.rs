@@ -6,6 +6,7 @@
 
 mod node;
 pub mod timeline;
+mod writes;
 
 use crate::asker::{Asker, find, texts};
 use crate::collect::{self, Wanted};
@@ -97,11 +98,13 @@ pub fn state(
     }
     nodes.insert(0, own);
     let names: Vec<&String> = groups.iter().map(|(name, _)| name).collect();
+    let totals = node::totals(&nodes);
     let nodes: Vec<_> = nodes.iter().map(Node::json).collect();
     let state = json!({
         "now": base::clock::unix().0,
         "groups": names,
         "nodes": nodes,
+        "totals": totals,
         "events": timeline.json(),
     });
     Ok(state.to_string())

@@ -1,6 +1,6 @@
 //! One node as the live page shows it.
 
-use super::{CLIENT_NAME, others};
+use super::{CLIENT_NAME, others, writes};
 use crate::asker::{Asker, number};
 use crate::info::{Info, part};
 use base::HostPort;
@@ -71,6 +71,8 @@ impl Node {
             ("version", json!(version)),
             ("keys", json!(keys.sum::<u64>())),
             ("slots", json!(slots(&cluster))),
+            ("rejects_writes", json!(writes::rejection(asker, &info))),
+            ("rejected", writes::counters(&info)),
             ("slow", slow(asker)),
         ] {
             told.insert(name.to_owned(), value);
@@ -97,6 +99,19 @@ impl Node {
         told.insert("address".to_owned(), json!(self.address.as_ref().map(HostPort::to_string)));
         told.into()
     }
+}
+
+/// Sums the headline numbers over the primaries. Replicas hold the same keys and repeat the same writes.
+pub(super) fn totals(nodes: &[Node]) -> serde_json::Value {
+    let is_primary = |node: &&Node| node.told.get("role").is_some_and(|role| role == "master");
+    let sum = |field: &str| -> f64 {
+        let values =
+            nodes.iter().filter(is_primary).filter_map(|node| node.told.get(field)?.as_f64());
+        // The sum of no values would be -0.
+        values.fold(0.0, |sum, value| sum + value)
+    };
+    let fields = ["ops", "keys", "memory", "clients", "evicted"];
+    fields.into_iter().map(|field| (field, json!(sum(field)))).collect()
 }
 
 /// How many slots the node that wrote CLUSTER NODES has itself.

@@ -30,3 +30,24 @@ fn a_node_that_is_named_and_gone_is_shown() {
     assert_eq!(state["nodes"][1]["up"], false);
     assert_eq!(state["nodes"][1]["address"], format!("127.0.0.1:{gone}"));
 }
+
+#[test]
+fn the_totals_count_primaries_only() {
+    let start = |id: &str, replication: &str, number: u32| {
+        let info = format!(
+            "run_id:{id}\r\nused_memory:{number}\r\ninstantaneous_ops_per_sec:{number}\r\n\
+             # Replication\r\n{replication}\r\n# Keyspace\r\ndb0:keys={number},expires=0\r\n"
+        );
+        server(vec![("INFO".to_owned(), format!("${}\r\n{info}\r\n", info.len()))]).port()
+    };
+    let primary = start("a", "role:master", 162);
+    let replica =
+        start("b", &format!("role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:{primary}"), 150);
+    let mut own = asker(&HostPort::new("127.0.0.1", replica)).unwrap();
+    let text = state(&mut own, None, &asker, &Timeline::default()).unwrap();
+    let state: serde_json::Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(state["nodes"].as_array().unwrap().len(), 2);
+    for field in ["ops", "memory", "keys"] {
+        assert_eq!(state["totals"][field], 162.0, "{field}");
+    }
+}
