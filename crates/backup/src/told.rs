@@ -15,7 +15,7 @@ use base::{Millis, Offset, clock};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
-use transport::pages::{self, Page};
+use web::Response;
 
 /// Whoever was not heard for so long has gone.
 const SILENCE_MAX: Millis = Millis(60_000);
@@ -115,24 +115,27 @@ impl Told {
         let listener = TcpListener::bind(&both[..])
             .map_err(|error| format!("cannot listen on port {port}: {}", base::reason(&error)))?;
         let told = Arc::clone(self);
-        pages::serve(listener, move |path| answer(path, &told.least(), clock::monotonic()))
+        web::serve(listener, None, move |request| {
+            answer(&request.path, &told.least(), clock::monotonic())
+        })
+        .map_err(|error| error.to_string())
     }
 }
 
-fn answer(path: &str, all: &Progress, now: Millis) -> Page {
+fn answer(path: &str, all: &Progress, now: Millis) -> Response {
     let verdict = |holds: bool, so: &str, not: &str| {
-        if holds { Page::text(200, so) } else { Page::text(503, not) }
+        if holds { Response::text(200, so) } else { Response::text(503, not) }
     };
     match path {
         "/status" => {
             let (name, until) = (&all.name, all.until.0 / 1000);
             let body = format!("{{\"backup\":\"{name}\",\"kept_until\":{until}}}\n");
-            Page { status: 200, kind: "application/json", body }
+            Response::page("application/json", body)
         }
         "/ready" => verdict(!all.name.is_empty(), "ready", "no backup is whole yet"),
         "/live" => verdict(now.since(all.heard) < SILENCE_MAX, "alive", "the group is not heard"),
-        "/metrics" => Page { status: 200, kind: "text/plain; version=0.0.4", body: metrics(all) },
-        _ => Page::text(404, "there are /status, /ready, /live and /metrics"),
+        "/metrics" => Response::page("text/plain; version=0.0.4", metrics(all)),
+        _ => Response::text(404, "there are /status, /ready, /live and /metrics"),
     }
 }
 

@@ -14,7 +14,6 @@ mod collect;
 mod config;
 mod fields;
 mod help;
-pub mod http;
 mod info;
 mod keys;
 pub mod live;
@@ -32,7 +31,6 @@ mod target;
 pub use asker::{Asker, reason};
 pub use page::CONTENT_TYPE;
 
-use http::{Answer, Encrypt, Request};
 use log::Level;
 use options::{Asked, Options, Web};
 use service::Service;
@@ -42,9 +40,9 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::thread;
 use transport::Socket;
 use transport::tls::{Acceptor, Authorities, Pair, ServerRules, Speech, Strangers};
+use web::Encrypt;
 
 /// Exit code for a command line that cannot be used.
 const UNUSABLE_STATUS: i32 = 2;
@@ -84,17 +82,15 @@ fn start(options: Options) -> Result<String, String> {
     let encrypt = encryption(&options.web)?;
     let (listener, address) = listen(&options.web.address)?;
     let service = Service::new(options);
-    let answer: Arc<Answer> = Arc::new(move |request: &Request| service.answer(request));
-    let body = move || http::serve(&listener, encrypt.as_ref(), &answer);
-    let thread = thread::Builder::new().name("http-listener".to_owned()).spawn(body);
-    thread.map(|_| address).map_err(|error| format!("cannot start a thread: {error}"))
+    let started = web::serve(listener, encrypt, move |request| service.answer(request));
+    started.map(|()| address).map_err(|error| error.to_string())
 }
 
 /// Listens where `[HOST]:PORT` says.
 fn listen(address: &str) -> Result<(TcpListener, String), String> {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "9121"));
     let port = port.parse().map_err(|_| format!("listen {address}: there is no port '{port}'"))?;
-    let listener = http::listen(host.trim_matches(['[', ']']), port);
+    let listener = web::listen(host.trim_matches(['[', ']']), port);
     let listener =
         listener.map_err(|error| format!("listen {address}: {}", base::reason(&error)))?;
     let bound = listener.local_addr().map_or_else(|_| address.to_owned(), |at| at.to_string());

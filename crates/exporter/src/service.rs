@@ -1,7 +1,6 @@
 //! The pages of `redoubt exporter`.
 
 use crate::collect;
-use crate::http::{Request, Response};
 use crate::log::Level;
 use crate::options::{self, Options};
 use crate::page::{CONTENT_TYPE, Page};
@@ -9,6 +8,7 @@ use crate::target::{Passwords, Target};
 use crate::{cluster, process};
 use base::lock::{Mutex, Rank};
 use subtle::ConstantTimeEq;
+use web::{Request, Response};
 
 /// The exporter, as its pages see it.
 #[derive(Debug)]

@@ -104,7 +104,11 @@ fn run(options: Options) -> Result<ExitCode, String> {
     duty("upstream", upstream::run)?;
     duty("cluster", cluster::run)?;
     let answering = Arc::clone(&agent);
-    transport::pages::serve(listener, move |path| probes::answer(path, &answering.board.report()))?;
+    web::serve(listener, None, move |request| {
+        // Other agents, including those of earlier releases, read a response until the connection closes.
+        probes::answer(&request.path, &answering.board.report()).with_header("Connection", "close")
+    })
+    .map_err(|error| error.to_string())?;
     Ok(supervise::run(&agent, &stop))
 }
 

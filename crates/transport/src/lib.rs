@@ -3,8 +3,6 @@
 //! A [`Socket`] connects, accepts, reads and writes; TCP and unix sockets are alike behind it. A [`Link`] is one that
 //! never waits, with the output that it has not taken yet.
 //!
-//! [`pages`] answers the few questions over HTTP that programs of ours are asked.
-//!
 //! What a connection's bytes become on their way has its place in [`Socket`] alone: a [`tls::Acceptor`] or a
 //! [`tls::Connector`] makes an encrypted one of a plain one, and nothing else changes for its users. They keep to
 //! this: they pass all bytes through it; they take a socket's word for how much there is to be sent
@@ -14,7 +12,6 @@
 mod address;
 mod connect;
 mod link;
-pub mod pages;
 mod socket;
 pub mod tls;
 

@@ -52,7 +52,7 @@ fn service(words: &[&str]) -> Service {
 
 fn get(service: &Service, path: &str, query: &[(&str, &str)]) -> (u16, String) {
     let response = service.answer(&request(path, query));
-    (response.status, String::from_utf8(response.body).unwrap())
+    (response.status, response.body)
 }
 
 fn request(path: &str, query: &[(&str, &str)]) -> Request {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use transport::pages::{self, Page};
+use web::Response;
 
 /// What each counter means.
 const HELP: [(&str, &str); 4] = [
@@ -49,15 +49,15 @@ impl Numbers {
     ) -> Result<(), String> {
         let listener = TcpListener::bind(address)
             .map_err(|error| format!("cannot listen at {address}: {}", base::reason(&error)))?;
-        pages::serve(listener, move |path| match path {
-            "/metrics" => Page {
-                status: 200,
-                kind: "text/plain; version=0.0.4; charset=utf-8",
-                body: self.text(leader.check().is_ok()),
-            },
-            "/healthz" | "/readyz" => Page::text(200, "ok"),
-            _ => Page::text(404, "there are /metrics and /healthz"),
+        web::serve(listener, None, move |request| match request.path.as_str() {
+            "/metrics" => Response::page(
+                "text/plain; version=0.0.4; charset=utf-8",
+                self.text(leader.check().is_ok()),
+            ),
+            "/healthz" | "/readyz" => Response::text(200, "ok"),
+            _ => Response::text(404, "there are /metrics and /healthz"),
         })
+        .map_err(|error| error.to_string())
     }
 
     fn text(&self, leads: bool) -> String {

@@ -9,16 +9,16 @@
 
 use super::board::Process;
 use crate::facts::{Report, Role};
-use transport::pages::Page;
+use web::Response;
 
 /// How far a replica that clients are sent to may lag behind.
 const LAG_MAX_S: u64 = 30;
 
 /// The page at `path`, for a pod whose process does this and that says this of itself.
-pub(super) fn answer(path: &str, (process, report): &(Process, Report)) -> Page {
+pub(super) fn answer(path: &str, (process, report): &(Process, Report)) -> Response {
     let verdict = |result: Result<&str, String>| match result {
-        Ok(text) => Page::text(200, text),
-        Err(text) => Page::text(503, &text),
+        Ok(text) => Response::text(200, text),
+        Err(text) => Response::text(503, &text),
     };
     match path {
         "/startup" => verdict(match process {
@@ -28,10 +28,10 @@ pub(super) fn answer(path: &str, (process, report): &(Process, Report)) -> Page 
         "/live" => verdict(Ok("alive")),
         "/ready" => verdict(ready(report)),
         "/status" => match serde_json::to_string(report) {
-            Ok(body) => Page { status: 200, kind: "application/json", body },
+            Ok(body) => Response::page("application/json", body),
             Err(error) => verdict(Err(error.to_string())),
         },
-        _ => Page::text(404, "there are /startup, /live, /ready and /status"),
+        _ => Response::text(404, "there are /startup, /live, /ready and /status"),
     }
 }
 

@@ -12,7 +12,6 @@ use crate::sentinel;
 use crate::tls::Tls;
 use base::HostPort;
 use engine::Node;
-use exporter::http::{self, Answer, Encrypt, Request, Response};
 use exporter::live::timeline::Timeline;
 use exporter::live::{self, PAGE, POLICY};
 use exporter::{Asker, CONTENT_TYPE};
@@ -22,11 +21,12 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
+use web::{Encrypt, Request, Response};
 use wireclient::{Address, Client};
 
 const REALM: &str = "redoubt";
 /// Connections that may wait to be accepted.
-const BACKLOG: i32 = 64;
+const BACKLOG: i32 = 511;
 /// How long this server may take to answer a question.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The same for the other nodes: the page is to show soon that one is gone.
@@ -39,6 +39,8 @@ struct Pages {
     tls: Arc<Tls>,
     sentinel: Option<Beside>,
     timeline: Arc<Timeline>,
+    /// Dropping a listener shuts its socket down, including the duplicate that the HTTP server uses.
+    listeners: Vec<Listener>,
 }
 
 /// Serves the pages, if the settings name a port for them.
@@ -64,6 +66,7 @@ pub(super) fn start(
         tls: Arc::clone(tls),
         sentinel: sentinel.map(|sentinel| sentinel_mode::beside(settings, sentinel, tls)),
         timeline: Arc::default(),
+        listeners,
     };
     pages.follow_sentinel();
     // A server that speaks TLS alone does so here, too.
@@ -71,19 +74,17 @@ pub(super) fn start(
         let keeper = Arc::clone(tls.keeper());
         Arc::new(move |socket| keeper.accept(socket)) as Arc<Encrypt>
     });
-    let answer: Arc<Answer> = Arc::new(move |request: &Request| pages.answer(request));
-    for listener in listeners {
-        let (encrypt, answer) = (encrypt.clone(), Arc::clone(&answer));
-        spawn("metrics", move || serve(&listener, encrypt.as_ref(), &answer));
-    }
-}
-
-fn serve(listener: &Listener, encrypt: Option<&Arc<Encrypt>>, answer: &Arc<Answer>) {
-    let socket = listener.as_fd().try_clone_to_owned().map(TcpListener::from);
-    let waits = socket.and_then(|socket| socket.set_nonblocking(false).map(|()| socket));
-    match waits {
-        Ok(socket) => http::serve(&socket, encrypt, answer),
-        Err(error) => tracing::warn!("There are no metrics: {error}"),
+    let pages = Arc::new(pages);
+    for listener in &pages.listeners {
+        let pages = Arc::clone(&pages);
+        let started = listener.as_fd().try_clone_to_owned().and_then(|socket| {
+            web::serve(TcpListener::from(socket), encrypt.clone(), move |request| {
+                pages.answer(request)
+            })
+        });
+        if let Err(error) = started {
+            tracing::warn!("Cannot serve metrics on port {port}: {error}");
+        }
     }
 }
 
@@ -122,10 +123,8 @@ impl Pages {
                 live::state(&mut own, self.ask_sentinel(), &reach, &self.timeline)
                     .map(|state| Response::page("application/json", state))
             }
-            _ => Ok(Response {
-                head: vec![("Content-Security-Policy", POLICY.to_owned())],
-                ..Response::page("text/html; charset=utf-8", PAGE)
-            }),
+            _ => Ok(Response::page("text/html; charset=utf-8", PAGE)
+                .with_header("Content-Security-Policy", POLICY)),
         };
         made.unwrap_or_else(|text| refusal(&text))
     }

@@ -152,7 +152,7 @@ fn kept_s(port: u16) -> Option<u64> {
 /// A moment that is told at `port`.
 fn told_s(port: u16, name: &str) -> Option<u64> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").ok()?;
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nConnection: close\r\n\r\n").ok()?;
     let mut page = String::new();
     stream.read_to_string(&mut page).ok()?;
     let name = format!("redoubt_backup_{name}_timestamp_seconds ");

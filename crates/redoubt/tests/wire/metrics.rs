@@ -1,6 +1,6 @@
 //! The pages of a server with `metrics-port`: who may see them, and that they are there when they are needed.
 
-use crate::server::Server;
+use crate::server::{Server, ask};
 use resp::value::Value;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -26,7 +26,8 @@ fn get_from(host: &str, port: u16, path: &str, login: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let login =
         if login.is_empty() { String::new() } else { format!("Authorization: Basic {login}\r\n") };
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\n{login}\r\n").unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{login}\r\n")
+        .unwrap();
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
@@ -85,4 +86,41 @@ fn the_state_follows_a_replica_that_is_killed() {
     let state = get(port, "/state", "").1;
     assert!(!state.contains("\"role\":\"slave\""), "{state}");
     drop(dir);
+}
+
+#[test]
+fn idle_connections_do_not_block_a_scrape() {
+    let (_server, port) = start(&[]);
+    let _idle: Vec<_> =
+        (0..200).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()).collect();
+    assert_eq!(get(port, "/metrics", "").0, 200);
+}
+
+#[test]
+fn the_state_shows_why_a_primary_rejects_writes() {
+    for (options, code) in [
+        (&["--min-replicas-to-write", "1"][..], "NOREPLICAS"),
+        (&["--maxmemory", "1"], "OOM"),
+        (&["--save", "3600", "1"], "MISCONF"),
+        (
+            &["--cluster-enabled", "yes", "--cluster-port", &ports::free(1).unwrap().to_string()],
+            "CLUSTERDOWN",
+        ),
+    ] {
+        let (server, port) = start(options);
+        let mut client = server.connect();
+        if code == "MISCONF" {
+            assert!(get(port, "/state", "").1.contains("\"rejects_writes\":null"));
+            // The snapshot cannot replace a directory.
+            std::fs::create_dir(server.dir.path().join("dump.rdb")).unwrap();
+            client.call(&["bgsave"]);
+            server.wait_for_info("rdb_bgsave_in_progress", 0);
+        }
+        let error = ask(&mut client, "set key value");
+        assert!(error.starts_with(code), "{error}");
+        let state = get(port, "/state", "").1;
+        assert!(state.contains(&format!("\"rejects_writes\":\"{code} ")), "{state}");
+        let counter = state.split_once(&format!("\"{code}\":"));
+        assert!(counter.is_some_and(|(_, count)| !count.starts_with('0')), "{state}");
+    }
 }
