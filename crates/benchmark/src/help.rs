@@ -37,7 +37,8 @@ Options:
  -I                 Open the connections and leave them idle
  -x                 Read the last argument of the command from standard input
  --tls              Encrypt the connections
- --sni <host>       The name that the server is told, and has to have
+ --sni <host>       The server name to send (SNI)
+ --verify-sni       Require a certificate that is valid for that name
  --cacert <file>    The authorities that are trusted; the machine's if none are named
  --cacertdir <dir>  The same in the files of a directory
  --insecure         Believe every server

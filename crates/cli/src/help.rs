@@ -40,7 +40,8 @@ Encrypted connections
   --cacertdir DIR       the same in the files of a directory
   --cert FILE           the client's certificate
   --key FILE            the key of the certificate
-  --sni HOST            the name that the server is told, and has to have
+  --sni HOST            the server name to send (SNI)
+  --verify-sni          require a certificate that is valid for that name
   --insecure            believe every server
   --tls-ciphers LIST    ciphers of TLS 1.2, as OpenSSL names them
   --tls-ciphersuites L  ciphers of TLS 1.3

@@ -314,7 +314,8 @@ impl Replica {
     pub fn handle_closed(&mut self, now: Millis, reason: &str) {
         let fault = match self.state {
             State::Idle | State::Waiting { .. } => return,
-            State::Connecting => Fault::ConnectFailed(reason.to_owned()),
+            // A TLS handshake fails in this phase, and its cause must reach the log and INFO.
+            State::Connecting | State::Handshake(_) => Fault::ConnectFailed(reason.to_owned()),
             _ => Fault::Lost,
         };
         self.fail(now, &fault);

@@ -178,6 +178,9 @@ fn sides(settings: &Settings) -> Result<Sides, String> {
         sessions: settings.tls_session_caching.get().then_some(sessions),
     });
     let acceptor = acceptor.map_err(|error| error.to_string())?;
+    for warning in acceptor.warnings() {
+        tracing::warn!("{warning}");
+    }
     let pair = Some(shown.unwrap_or(own));
     let rules = ClientRules { pair, authorities: Some(authorities), speech };
     let connector = trusts_somebody.then(|| Connector::new(&rules)).transpose();

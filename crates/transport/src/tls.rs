@@ -7,26 +7,32 @@
 //!
 //! Versions 1.2 and 1.3, with ciphers that authenticate and keys that are forgotten (`rustls`, `aws-lc-rs`).
 //!
-//! Who a peer is, is decided by [`trust`]: a certificate needs a trusted authority, or to be trusted itself. Names in
-//! it count only for who asks for one, as in stock.
+//! [`chain`] decides whether a peer's certificate is trusted.
 
 pub mod authority;
 mod certificate;
+mod chain;
 mod ciphers;
+mod failures;
 mod files;
 mod keeper;
+mod names;
+mod pem;
+mod private_key;
+mod rsa_pss;
 mod session;
 mod sessions;
 mod sides;
+mod signature;
 mod trust;
-mod version1;
+mod x509;
 
 pub use certificate::Certificate;
+pub use failures::HandshakeFailures;
 pub use keeper::{Keeper, Sides};
 pub(crate) use session::Session;
 pub use sides::{Acceptor, Connector};
 
-use std::io;
 use std::path::PathBuf;
 use thiserror::Error;
 
@@ -44,7 +50,7 @@ pub struct Pair {
     pub password: Vec<u8>,
 }
 
-/// Who is trusted to say who somebody is: the certificates in a file, and in all files of a directory.
+/// The trusted CA certificates: those in a file, and those in a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorities {
     /// The file.
@@ -130,20 +136,15 @@ pub enum TlsError {
     /// A word that is no version of TLS, or one that is not spoken here.
     #[error("Invalid tls-protocols specified. Use a combination of 'TLSv1.2' and 'TLSv1.3': {0}")]
     Protocol(String),
-    /// A cipher of TLS 1.2 that there is not.
+    /// The cipher list of TLS 1.2 cannot be used.
     #[error("Failed to configure ciphers: {0}")]
     Cipher(String),
-    /// A cipher of TLS 1.3 that there is not.
+    /// The cipher list of TLS 1.3 cannot be used.
     #[error("Failed to configure ciphersuites: {0}")]
     Ciphersuite(String),
     /// The rules contradict each other.
     #[error("Failed to configure TLS: {0}")]
     Rules(#[from] rustls::Error),
-}
-
-/// What is wrong with the connection, as an error of its socket.
-fn broken(error: rustls::Error) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 #[cfg(test)]

@@ -9,8 +9,10 @@ use transport::tls::{Authorities, ClientRules, Connector, Pair, Speech};
 pub struct Secure {
     /// Connections are encrypted.
     pub is_on: bool,
-    /// The name that the server is told, and has to have.
+    /// The server name to send (SNI).
     pub name: Option<String>,
+    /// The server's certificate must be valid for that name.
+    verifies_name: bool,
     /// Every server is believed.
     is_credulous: bool,
     certificate: String,
@@ -25,6 +27,7 @@ impl Secure {
         let flag = match name {
             "--tls" => &mut self.is_on,
             "--insecure" => &mut self.is_credulous,
+            "--verify-sni" => &mut self.verifies_name,
             _ => return false,
         };
         *flag = true;
@@ -46,10 +49,19 @@ impl Secure {
         true
     }
 
+    /// Turns on `--verify-sni` if there is a name and certificates are verified.
+    pub(crate) fn verify_name(&mut self) {
+        self.verifies_name |= self.name.is_some() && !self.is_credulous;
+    }
+
     /// The options that say the same, each with a blank in front of it.
     pub(crate) fn words(&self) -> String {
         let mut words = String::new();
-        for (name, is_set) in [("--tls", self.is_on), ("--insecure", self.is_credulous)] {
+        for (name, is_set) in [
+            ("--tls", self.is_on),
+            ("--insecure", self.is_credulous),
+            ("--verify-sni", self.verifies_name),
+        ] {
             if is_set {
                 words.extend([" ", name]);
             }
@@ -81,6 +93,11 @@ impl Secure {
         if !self.is_on {
             return Ok(None);
         }
+        if self.verifies_name && (self.name.is_none() || self.is_credulous) {
+            return Err(
+                "--verify-sni requires --sni NAME and cannot be used with --insecure".to_owned()
+            );
+        }
         let has_pair = !self.certificate.is_empty() || !self.key.is_empty();
         let (certificate, key) = (self.certificate.clone().into(), self.key.clone().into());
         let rules = ClientRules {
@@ -88,6 +105,7 @@ impl Secure {
             authorities: (!self.is_credulous).then(|| self.authorities.clone()),
             speech: self.speech.clone(),
         };
-        Connector::new(&rules).map(Some).map_err(|error| error.to_string())
+        let connector = Connector::new(&rules).map_err(|error| error.to_string())?;
+        Ok(Some(if self.verifies_name { connector } else { connector.without_name_check() }))
     }
 }

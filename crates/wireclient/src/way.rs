@@ -27,7 +27,7 @@ impl Login {
                          for all servers; REDISCLI_AUTH in the environment also gives the password
   --password-file FILE   where it is; read for each connection, so that it may change
   --tls, --cacert FILE, --cert FILE, --key FILE, --sni NAME, --insecure
-                         as in redoubt cli
+                         as in redoubt cli; the certificate must be valid for NAME
 ";
 
     /// Takes an option that stands alone; false if it is none of these.
@@ -86,7 +86,9 @@ impl Way {
     /// # Errors
     /// The text of which option cannot be followed.
     pub fn new(login: &Login) -> Result<Way, String> {
-        let Login { user, password, password_file, secure } = login.clone();
+        let Login { user, password, password_file, mut secure } = login.clone();
+        // Only the counterparts of Redis's tools leave the name of `--sni` unverified.
+        secure.verify_name();
         let password = password.or_else(|| std::env::var("REDISCLI_AUTH").ok());
         let connector = secure.connector()?;
         let mut options = secure.words();

@@ -122,8 +122,9 @@ impl<'s> Links<'s> {
             let addresses = socket.peer().and_then(|peer| Ok((peer.ip(), socket.local()?.ip())));
             let Ok((peer, own)) = addresses else { continue };
             let is_encrypted = listener.is_encrypted();
+            // The bus has no password, so `tls-auth-clients` does not apply to it.
             let socket =
-                if is_encrypted { self.shared.node.tls.accept(socket) } else { Ok(socket) };
+                if is_encrypted { self.shared.node.tls.accept_node(socket) } else { Ok(socket) };
             let Ok(socket) = socket else { continue };
             if self.open.len() >= ACCEPTED_MAX {
                 tracing::warn!(

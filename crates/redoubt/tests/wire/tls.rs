@@ -324,3 +324,98 @@ fn nodes_replicate_and_change_roles_over_tls() {
     client.call(&["set", "last", "v"]);
     wait_until(|| holds(&primary, "last") == Value::Integer(1), || "it does not follow".to_owned());
 }
+
+/// Returns one field of INFO, or an empty string.
+fn info_field(server: &Server, name: &str) -> String {
+    let Value::Bulk(text) = server.connect().call(&["info", "everything"]) else { panic!("INFO") };
+    let text = String::from_utf8(text).unwrap();
+    text.lines().find_map(|line| line.strip_prefix(&format!("{name}:"))).unwrap_or_default().into()
+}
+
+#[test]
+fn bytes_after_close_notify_do_not_stop_the_server() {
+    let papers = Papers::new();
+    let (_server, port) = papers.server(&[]);
+    for junk_bytes in [0, 8000, 100_000] {
+        let mut raw = stream(port);
+        let socket = OwnedFd::from(raw.try_clone().unwrap()).into();
+        let mut client = Client::new(Encrypted(papers.connector().connect(socket, None).unwrap()));
+        assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
+        // Corking puts the request, close_notify and the junk into one read of the server.
+        rustix::net::sockopt::set_tcp_cork(&raw, true).unwrap();
+        client.send(b"ping\r\n");
+        drop(client);
+        let _ = raw.write_all(&vec![b'x'; junk_bytes]);
+        let _ = rustix::net::sockopt::set_tcp_cork(&raw, false);
+        // The server closes the connection although the client leaves it open.
+        let closed = raw.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
+        assert!(matches!(closed, Ok(_) | Err(io::ErrorKind::ConnectionReset)), "{closed:?}");
+        assert_eq!(papers.connect(port).call(&["ping"]), Value::Simple("PONG".into()));
+    }
+}
+
+#[test]
+fn the_cluster_bus_always_requires_a_certificate() {
+    let papers = Papers::new();
+    let authorities = Some(Authorities { file: Some(papers.path("ca.crt")), directory: None });
+    let anonymous = Connector::new(&ClientRules { authorities, ..ClientRules::default() }).unwrap();
+    for policy in ["no", "optional"] {
+        let bus = ports::free(1).unwrap();
+        let cluster = ["--cluster-enabled", "yes", "--cluster-port", &bus.to_string()];
+        let tls = ["--tls-cluster", "yes", "--tls-auth-clients", policy];
+        let (server, port) = papers.server(&[cluster, tls].concat());
+        let mut client = Client::new(Encrypted(anonymous.connect(socket(port), None).unwrap()));
+        assert_eq!(client.call(&["ping"]), Value::Simple("PONG".into()));
+        let read = anonymous.connect(socket(bus), None).unwrap().read(&mut Vec::new());
+        assert!(read.unwrap_err().to_string().contains("CertificateRequired"));
+        server.wait_for_info("tls_handshake_failures", 1);
+    }
+}
+
+#[test]
+fn a_replica_reports_why_its_handshake_fails() {
+    let papers = Papers::new();
+    let (_primary, port) = papers.server(&[]);
+    let foreign = Papers::new();
+    papers.put("expired", &papers.authority.issue("expired", &[], Term::Over).unwrap());
+    let (expired, key) = (papers.text("expired.crt"), papers.text("expired.key"));
+    let (_expired_primary, expired_port) =
+        papers.server(&["--tls-cert-file", &expired, "--tls-key-file", &key]);
+    let as_client = ["--tls-client-cert-file", &expired, "--tls-client-key-file", &key];
+    for (papers, options, port, cause) in [
+        (&foreign, &[][..], port, "certificate verify failed: unable to get local issuer"),
+        (&papers, &[], expired_port, "certificate verify failed: certificate has expired"),
+        (&papers, &as_client, port, "the peer rejected the certificate"),
+    ] {
+        let common = ["--tls-replication", "yes", "--logfile", "log"];
+        let (replica, _) = papers.server(&[&common, options].concat());
+        replica.connect().call(&["replicaof", "127.0.0.1", &port.to_string()]);
+        let log = || fs::read_to_string(replica.dir.path().join("log")).unwrap();
+        let is_reported = || {
+            let fields = ["master_link_last_error", "tls_handshake_last_error"];
+            fields.iter().all(|name| info_field(&replica, name).contains(cause))
+        };
+        wait_until(|| is_reported() && log().contains(cause), log);
+    }
+}
+
+#[test]
+fn the_cli_verifies_the_sni_name_only_on_request() {
+    let papers = Papers::new();
+    let (_server, port) = papers.server(&["--tls-auth-clients", "no"]);
+    for (options, expected) in [
+        ("--sni router.example", "PONG"),
+        ("--sni localhost --verify-sni", "PONG"),
+        ("--sni router.example --verify-sni", "not valid for name"),
+        ("--verify-sni", "requires --sni"),
+    ] {
+        let output = std::process::Command::new(Server::program())
+            .args(["cli", "--tls", "-p", &port.to_string(), "--cacert", &papers.text("ca.crt")])
+            .args(options.split(' '))
+            .arg("ping")
+            .output()
+            .unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(text.contains(expected), "{options}: {text}");
+    }
+}

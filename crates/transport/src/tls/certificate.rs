@@ -1,10 +1,7 @@
-//! What is told of a certificate: its number, until when it holds, whom it names, and whose key it is for.
+//! The summary of a certificate that INFO and ACL use: serial number, validity period and names.
 
-use rustls::pki_types::{CertificateDer, UnixTime};
-use x509_cert::TbsCertificate;
+use super::x509::X509;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::{Decode, Encode};
-use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
 /// A certificate, as operators want to know it.
@@ -20,45 +17,30 @@ pub struct Certificate {
     pub common_name: Option<Vec<u8>>,
     /// The URIs among its subject's other names.
     pub uris: Vec<Vec<u8>>,
-    /// The public key that it is for.
-    pub(super) key: Vec<u8>,
 }
 
 impl Certificate {
-    /// Reads one; `None` if it is none.
-    pub(super) fn read(bytes: &CertificateDer<'_>) -> Option<Certificate> {
-        Certificate::read_body(&x509_cert::Certificate::from_der(bytes).ok()?.tbs_certificate)
+    /// Summarizes a certificate in DER format; returns `None` if it is malformed.
+    pub(super) fn read(bytes: &[u8]) -> Option<Certificate> {
+        X509::parse(bytes).ok().as_ref().map(Certificate::of)
     }
 
-    /// The same of what its authority has signed.
-    pub(super) fn read_body(read: &TbsCertificate) -> Option<Certificate> {
-        let serial = read.serial_number.as_bytes().iter().map(|byte| format!("{byte:02X}"));
-        Some(Certificate {
+    /// Summarizes a parsed certificate.
+    pub(super) fn of(parsed: &X509) -> Certificate {
+        let serial = parsed.serial.iter().map(|byte| format!("{byte:02X}"));
+        let (from_s, until_s) = parsed.validity_s();
+        let mut attributes = parsed.subject.0.iter().flat_map(|part| part.0.iter());
+        let common_name = attributes.find(|attribute| attribute.oid == COMMON_NAME);
+        let uri = |name: &GeneralName| match name {
+            GeneralName::UniformResourceIdentifier(uri) => Some(uri.as_bytes().to_vec()),
+            _ => None,
+        };
+        Certificate {
             serial: serial.collect(),
-            from_s: read.validity.not_before.to_unix_duration().as_secs(),
-            until_s: read.validity.not_after.to_unix_duration().as_secs(),
-            common_name: common_name(read),
-            uris: uris(read),
-            key: read.subject_public_key_info.to_der().ok()?,
-        })
+            from_s,
+            until_s,
+            common_name: common_name.map(|attribute| attribute.value.value().to_vec()),
+            uris: parsed.extensions.alternative_names.iter().filter_map(uri).collect(),
+        }
     }
-
-    /// Whether it holds at `now`.
-    pub(super) fn holds_at(&self, now: UnixTime) -> bool {
-        (self.from_s..=self.until_s).contains(&now.as_secs())
-    }
-}
-
-fn common_name(read: &TbsCertificate) -> Option<Vec<u8>> {
-    let mut parts = read.subject.0.iter().flat_map(|part| part.0.iter());
-    Some(parts.find(|part| part.oid == COMMON_NAME)?.value.value().to_vec())
-}
-
-fn uris(read: &TbsCertificate) -> Vec<Vec<u8>> {
-    let Ok(Some((_, SubjectAltName(names)))) = read.get() else { return Vec::new() };
-    let uri = |name: &GeneralName| match name {
-        GeneralName::UniformResourceIdentifier(uri) => Some(uri.as_bytes().to_vec()),
-        _ => None,
-    };
-    names.iter().filter_map(uri).collect()
 }

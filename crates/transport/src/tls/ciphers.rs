@@ -1,9 +1,9 @@
-//! Versions and ciphers in OpenSSL's words.
+//! Parses the settings for TLS versions and ciphers, in the syntax of openssl-ciphers(1).
 //!
-//! Of TLS 1.2 there are six ciphers. Each answers to its name and to the words that OpenSSL knows for what it is made
-//! of. A list adds what has a word, or all words that are joined by `+`, in the order in which it names them; `!` and
-//! `-` take away. What is taken away and does not exist is away already; what is wanted and does not exist is an error.
+//! As in OpenSSL, a cipher that is not available is skipped. If a list selects only ciphers that
+//! OpenSSL has and Redoubt does not, its TLS version is disabled with a warning.
 
+use super::signature::RSA_BITS_MIN;
 use super::{Speech, TlsError};
 use rustls::crypto::aws_lc_rs::cipher_suite::{
     TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
@@ -14,158 +14,179 @@ use rustls::crypto::aws_lc_rs::cipher_suite::{
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-/// The ciphers of TLS 1.3. That of 128 bits first: half the work, and nobody breaks it.
+/// The ciphers of TLS 1.3. AES-128 comes first because it is the fastest.
 const OF_TLS13: [(&str, SupportedCipherSuite); 3] = [
     ("TLS_AES_128_GCM_SHA256", TLS13_AES_128_GCM_SHA256),
     ("TLS_AES_256_GCM_SHA384", TLS13_AES_256_GCM_SHA384),
     ("TLS_CHACHA20_POLY1305_SHA256", TLS13_CHACHA20_POLY1305_SHA256),
 ];
 
-/// The ciphers of TLS 1.2: the name, and the words for the key and the cipher.
-const OF_TLS12: [(&str, &[&str], SupportedCipherSuite); 6] = [
-    ("ECDHE-ECDSA-AES128-GCM-SHA256", &ECDSA_AES128, TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256),
-    ("ECDHE-RSA-AES128-GCM-SHA256", &RSA_AES128, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
-    ("ECDHE-ECDSA-AES256-GCM-SHA384", &ECDSA_AES256, TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384),
-    ("ECDHE-RSA-AES256-GCM-SHA384", &RSA_AES256, TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
-    ("ECDHE-ECDSA-CHACHA20-POLY1305", &ECDSA_CHACHA, TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
-    ("ECDHE-RSA-CHACHA20-POLY1305", &RSA_CHACHA, TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
+/// The ciphers of TLS 1.3 that only OpenSSL has.
+const UNAVAILABLE_TLS13: [&str; 2] = ["TLS_AES_128_CCM_SHA256", "TLS_AES_128_CCM_8_SHA256"];
+
+/// A cipher of TLS 1.2 with its name in OpenSSL.
+type Cipher = (&'static str, SupportedCipherSuite);
+
+/// The ciphers of TLS 1.2, in OpenSSL's order.
+const OF_TLS12: [Cipher; 6] = [
+    ("ECDHE-ECDSA-AES256-GCM-SHA384", TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384),
+    ("ECDHE-RSA-AES256-GCM-SHA384", TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
+    ("ECDHE-ECDSA-CHACHA20-POLY1305", TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
+    ("ECDHE-RSA-CHACHA20-POLY1305", TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
+    ("ECDHE-ECDSA-AES128-GCM-SHA256", TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256),
+    ("ECDHE-RSA-AES128-GCM-SHA256", TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
 ];
 
-const ECDSA_AES128: [&str; 6] = ["ECDSA", "aECDSA", "AES", "AES128", "AESGCM", "SHA256"];
-const RSA_AES128: [&str; 6] = ["aRSA", "RSA", "AES", "AES128", "AESGCM", "SHA256"];
-const ECDSA_AES256: [&str; 6] = ["ECDSA", "aECDSA", "AES", "AES256", "AESGCM", "SHA384"];
-const RSA_AES256: [&str; 6] = ["aRSA", "RSA", "AES", "AES256", "AESGCM", "SHA384"];
-const ECDSA_CHACHA: [&str; 3] = ["ECDSA", "aECDSA", "CHACHA20"];
-const RSA_CHACHA: [&str; 3] = ["aRSA", "RSA", "CHACHA20"];
+/// The list that an empty `tls-ciphers` stands for.
+const DEFAULT_TLS12: &str = "AES128:AES256:CHACHA20";
 
-/// Words that all ciphers of TLS 1.2 answer to.
-const OF_ALL: [&str; 8] =
-    ["DEFAULT", "ALL", "HIGH", "TLSv1.2", "ECDHE", "EECDH", "kECDHE", "kEECDH"];
+/// The parts of the names and keywords of OpenSSL's ciphers, except for the broken ones.
+const VOCABULARY: &str = "ALL DEFAULT HIGH FIPS TLSv1.2 TLSv1.0 TLSv1 SSLv3 ECDHE EECDH ECDH kECDHE \
+    kEECDH DHE EDH DH kDHE kEDH RSA kRSA aRSA ECDSA aECDSA DSS aDSS AES AES128 AES256 AESGCM AESCCM \
+    AESCCM8 GCM CCM CCM8 CBC CHACHA20 POLY1305 CAMELLIA CAMELLIA128 CAMELLIA256 ARIA ARIA128 ARIA256 \
+    ARIAGCM SHA SHA1 SHA256 SHA384";
 
-/// The versions of TLS that may be spoken.
-pub(super) fn versions(
-    speech: &Speech,
+/// The size of the smallest RSA key at `@SECLEVEL=3`.
+const RSA_BITS_MIN_LEVEL_3: u32 = 3072;
+
+/// The versions, ciphers and key sizes that the settings allow.
+#[derive(Debug)]
+pub(super) struct Policy {
+    pub(super) versions: Vec<&'static SupportedProtocolVersion>,
+    /// In order of preference.
+    pub(super) suites: Vec<SupportedCipherSuite>,
+    /// The minimum size of RSA keys in a peer's chain.
+    pub(super) rsa_bits_min: u32,
+    /// Log lines about settings that cannot take full effect.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Policy {
+    pub(super) fn new(speech: &Speech) -> Result<Policy, TlsError> {
+        let mut warnings = Vec::new();
+        let mut versions = versions(&speech.protocols, &mut warnings)?;
+        let tls13 = of_tls13(&speech.ciphersuites)?;
+        let (tls12, rsa_bits_min) = of_tls12(&speech.ciphers)?;
+        if tls12.is_empty() && versions.contains(&&TLS12) {
+            versions.retain(|version| **version != TLS12);
+            let cause = no_match(&speech.ciphers, &OF_TLS12);
+            if versions.is_empty() {
+                return Err(TlsError::Cipher(cause));
+            }
+            warnings.push(format!("TLS 1.2 is disabled by tls-ciphers: {cause}"));
+        }
+        if tls13.is_empty() && versions.contains(&&TLS13) {
+            versions.retain(|version| **version != TLS13);
+            let cause = no_match(&speech.ciphersuites, &OF_TLS13);
+            if versions.is_empty() {
+                return Err(TlsError::Ciphersuite(cause));
+            }
+            warnings.push(format!("TLS 1.3 is disabled by tls-ciphersuites: {cause}"));
+        }
+        let suites = tls13.into_iter().chain(tls12).map(|(_, suite)| suite).collect();
+        Ok(Policy { versions, suites, rsa_bits_min, warnings })
+    }
+}
+
+fn no_match(list: &str, available: &[Cipher]) -> String {
+    let names: Vec<&str> = available.iter().map(|&(name, _)| name).collect();
+    format!("'{list}' selects none of the supported ciphers, which are {}", names.join(":"))
+}
+
+fn versions(
+    protocols: &str,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
-    let mut versions = Vec::new();
-    for word in speech.protocols.split_whitespace() {
-        match word.to_ascii_lowercase().as_str() {
+    let (mut versions, mut obsolete) = (Vec::new(), None);
+    for name in protocols.split_whitespace() {
+        match name.to_ascii_lowercase().as_str() {
             "tlsv1.2" => versions.push(&TLS12),
             "tlsv1.3" => versions.push(&TLS13),
-            "tlsv1" | "tlsv1.1" => {
-                let text = format!("{word} is broken, and not spoken here");
-                return Err(TlsError::Protocol(text));
-            }
-            _ => return Err(TlsError::Protocol(word.to_owned())),
+            "tlsv1" | "tlsv1.1" => obsolete = Some("TLS 1.0 and 1.1 are unsafe and not supported"),
+            _ => return Err(TlsError::Protocol(name.to_owned())),
         }
+    }
+    match obsolete {
+        Some(cause) if versions.is_empty() => return Err(TlsError::Protocol(cause.to_owned())),
+        Some(cause) => warnings.push(format!("Skipping part of tls-protocols: {cause}")),
+        None => {}
     }
     Ok(if versions.is_empty() { vec![&TLS13, &TLS12] } else { versions })
 }
 
-/// The ciphers that may be used, the best first.
-pub(super) fn suites(speech: &Speech) -> Result<Vec<SupportedCipherSuite>, TlsError> {
-    let mut suites = of_tls13(&speech.ciphersuites)?;
-    suites.extend(of_tls12(&speech.ciphers)?);
-    Ok(suites)
-}
-
-fn of_tls13(names: &str) -> Result<Vec<SupportedCipherSuite>, TlsError> {
-    if names.is_empty() {
-        return Ok(OF_TLS13.map(|(_, suite)| suite).to_vec());
-    }
-    let suite = |name: &str| {
-        let known = OF_TLS13.iter().find(|(known, _)| *known == name);
-        known.map(|&(_, suite)| suite).ok_or_else(|| TlsError::Ciphersuite(name.to_owned()))
-    };
-    names.split(':').map(suite).collect()
-}
-
-fn of_tls12(list: &str) -> Result<Vec<SupportedCipherSuite>, TlsError> {
+fn of_tls13(list: &str) -> Result<Vec<Cipher>, TlsError> {
     if list.is_empty() {
-        return Ok(OF_TLS12.map(|(_, _, suite)| suite).to_vec());
+        return Ok(OF_TLS13.to_vec());
     }
-    let unknown = |word: &str| TlsError::Cipher(format!("{list}: there is no '{word}'"));
-    let (mut chosen, mut banned) = (Vec::new(), Vec::new());
-    for item in list.split([':', ',', ' ']).filter(|item| !item.is_empty()) {
-        if let Some(without) = item.strip_prefix('!').or_else(|| item.strip_prefix('-')) {
-            chosen.retain(|&suite| !matching(without).contains(&suite));
-            if item.starts_with('!') {
-                banned.extend(matching(without));
-            }
-        } else if let Some(last) = item.strip_prefix('+') {
-            let (last, first): (Vec<_>, Vec<_>) =
-                chosen.iter().partition(|suite| matching(last).contains(suite));
-            chosen = [first, last].concat();
-        } else if !["@STRENGTH", "@SECLEVEL=0", "@SECLEVEL=1", "@SECLEVEL=2"].contains(&item) {
-            let found = matching(item);
-            if found.is_empty() {
-                return Err(unknown(item));
-            }
-            for suite in found {
-                if !chosen.contains(&suite) && !banned.contains(&suite) {
-                    chosen.push(suite);
+    let mut names = list.split(':').map(str::trim);
+    let mut chosen = Vec::new();
+    for name in names.clone() {
+        let known = OF_TLS13.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        chosen.extend(known.filter(|cipher| !chosen.contains(*cipher)));
+    }
+    if chosen.is_empty() && !names.any(|name| UNAVAILABLE_TLS13.contains(&name)) {
+        return Err(TlsError::Ciphersuite(no_match(list, &OF_TLS13)));
+    }
+    Ok(chosen)
+}
+
+/// Returns the selected ciphers and the minimum size of RSA keys.
+fn of_tls12(list: &str) -> Result<(Vec<Cipher>, u32), TlsError> {
+    let list = if list.is_empty() { DEFAULT_TLS12 } else { list };
+    let (mut chosen, mut unused) = (Vec::new(), OF_TLS12.to_vec());
+    let (mut rsa_bits_min, mut selects_known) = (RSA_BITS_MIN, false);
+    for item in list.split([':', ',', ';', ' ']).filter(|item| !item.is_empty()) {
+        // A command may follow a rule without a separator, as in `DEFAULT@SECLEVEL=1`.
+        let mut parts = item.split('@');
+        let rule = parts.next().unwrap_or_default();
+        if let Some(rule) = rule.strip_prefix('!') {
+            extract(&mut chosen, rule);
+            extract(&mut unused, rule);
+        } else if let Some(rule) = rule.strip_prefix('-') {
+            unused.splice(..0, extract(&mut chosen, rule));
+        } else if let Some(rule) = rule.strip_prefix('+') {
+            let last = extract(&mut chosen, rule);
+            chosen.extend(last);
+        } else {
+            chosen.extend(extract(&mut unused, rule));
+            let is_known = |part| VOCABULARY.split_whitespace().any(|known| known == part);
+            selects_known |= rule.split(['+', '-']).all(is_known);
+        }
+        for command in parts {
+            match command {
+                "STRENGTH" => chosen.sort_by_key(|(name, _)| name.contains("AES128")),
+                "SECLEVEL=0" | "SECLEVEL=1" | "SECLEVEL=2" => rsa_bits_min = RSA_BITS_MIN,
+                "SECLEVEL=3" => rsa_bits_min = RSA_BITS_MIN_LEVEL_3,
+                _ => {
+                    let cause = format!("@{command} is not supported; use @SECLEVEL=0 to 3");
+                    return Err(TlsError::Cipher(cause));
                 }
             }
         }
     }
-    if chosen.is_empty() { Err(unknown("cipher that is left")) } else { Ok(chosen) }
+    if chosen.is_empty() && !selects_known {
+        return Err(TlsError::Cipher(no_match(list, &OF_TLS12)));
+    }
+    Ok((chosen, rsa_bits_min))
 }
 
-/// The ciphers that answer to all words of `item`.
-fn matching(item: &str) -> Vec<SupportedCipherSuite> {
-    let answers = |name: &str, words: &[&str]| {
-        item.split('+').all(|word| word == name || words.contains(&word) || OF_ALL.contains(&word))
-    };
-    let found = OF_TLS12.iter().filter(|(name, words, _)| answers(name, words));
-    found.map(|&(_, _, suite)| suite).collect()
+/// Removes and returns the ciphers that match all keywords of `rule`.
+fn extract(ciphers: &mut Vec<Cipher>, rule: &str) -> Vec<Cipher> {
+    // No cipher has two key exchanges, so in `ECDHE+RSA` the operator means the certificate.
+    let rule = if rule.contains("ECDH") { rule.replace("+RSA", "+aRSA") } else { rule.into() };
+    let is_match = |cipher: &mut Cipher| rule.split('+').all(|keyword| matches(cipher, keyword));
+    ciphers.extract_if(.., is_match).collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn names(ciphers: &str) -> Result<Vec<&'static str>, String> {
-        let name = |suite| OF_TLS12.iter().find(|(_, _, known)| *known == suite).unwrap().0;
-        let found = of_tls12(ciphers).map_err(|error| error.to_string())?;
-        Ok(found.into_iter().map(name).collect())
-    }
-
-    #[test]
-    fn lists_are_read_as_openssl_reads_them() {
-        for (list, expected) in [
-            ("ECDHE-RSA-AES256-GCM-SHA384", &["ECDHE-RSA-AES256-GCM-SHA384"][..]),
-            (
-                "EECDH+aRSA:!CHACHA20:!aNULL",
-                &["ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES256-GCM-SHA384"],
-            ),
-            (
-                "CHACHA20:AES256:+ECDSA:-aRSA+AES",
-                &[
-                    "ECDHE-RSA-CHACHA20-POLY1305",
-                    "ECDHE-ECDSA-CHACHA20-POLY1305",
-                    "ECDHE-ECDSA-AES256-GCM-SHA384",
-                ],
-            ),
-        ] {
-            assert_eq!(names(list).as_deref(), Ok(expected), "{list}");
-        }
-        assert_eq!(names("DEFAULT:!MEDIUM").unwrap().len(), 6);
-        for (list, word) in [("AES128-SHA", "AES128-SHA"), ("HIGH:x", "x"), ("ALL:!ECDHE", "left")]
-        {
-            assert!(names(list).unwrap_err().contains(word), "{list}");
-        }
-        assert!(of_tls13("TLS_AES_256_GCM_SHA384:TLS_AES_128_CCM_SHA256").is_err());
-        assert_eq!(of_tls13("TLS_AES_256_GCM_SHA384").unwrap(), [TLS13_AES_256_GCM_SHA384]);
-    }
-
-    #[test]
-    fn old_versions_are_refused_by_name() {
-        let versions = |protocols: &str| {
-            let speech = Speech { protocols: protocols.to_owned(), ..Speech::default() };
-            versions(&speech).map(|versions| versions.len()).map_err(|error| error.to_string())
-        };
-        assert_eq!(versions(""), Ok(2));
-        assert_eq!(versions("tlsv1.3"), Ok(1));
-        assert!(versions("TLSv1.1 TLSv1.2").unwrap_err().contains("TLSv1.1 is broken"));
-        assert!(versions("SSLv3").unwrap_err().ends_with("SSLv3"));
+/// In OpenSSL, `RSA` means RSA key exchange and `SHA256` means an HMAC, so neither matches here.
+fn matches((name, suite): &Cipher, keyword: &str) -> bool {
+    match keyword {
+        "DEFAULT" | "ALL" | "HIGH" | "TLSv1.2" | "ECDH" | "ECDHE" | "EECDH" | "kECDHE"
+        | "kEECDH" => true,
+        "aRSA" => name.contains("-RSA-"),
+        "ECDSA" | "aECDSA" => name.contains("-ECDSA-"),
+        "AES" | "AESGCM" | "FIPS" => name.contains("-AES"),
+        "AES128" | "AES256" | "CHACHA20" => name.contains(keyword),
+        _ => keyword == *name || suite.suite().as_str() == Some(keyword),
     }
 }

@@ -1,14 +1,15 @@
-//! Certificates and keys in their files, all in PEM.
+//! Loads certificates and trusted CAs from PEM files.
 
-use super::{Authorities, Certificate, Pair, TlsError};
-use pkcs8::der::pem::PemLabel;
-use pkcs8::{EncryptedPrivateKeyInfo, SecretDocument};
-use rustls::RootCertStore;
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
-use rustls::sign::CertifiedKey;
+use super::chain::TrustStore;
+use super::pem::{self, PemError};
+use super::signature::{PublicKey, RSA_BITS_MIN};
+use super::x509::X509;
+use super::{Authorities, Certificate, Pair, TlsError, private_key};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{env, fs, io};
 
 /// Where systems keep the authorities that they trust.
@@ -19,104 +20,119 @@ const SYSTEM_FILES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// What the old way of encrypting a key says in the file.
-const OLD_ENCRYPTION: &str = "Proc-Type: 4,ENCRYPTED";
+/// The labels of PEM sections that contain a certificate.
+const LABELS: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
 
-/// Reads a certificate with its key, and sees that they belong together.
+/// The extensions of the certificate files that `openssl rehash` links.
+const EXTENSIONS: [&str; 3] = ["pem", "crt", "cer"];
+
+const NO_CERTIFICATE: &str = "there is no certificate in PEM format in it";
+
+/// Loads a certificate and its key. If the file has no intermediate CAs, they are taken from
+/// `store`, as in OpenSSL.
 pub(super) fn pair(
     pair: &Pair,
-    provider: &CryptoProvider,
-) -> Result<(CertifiedKey, Certificate), TlsError> {
-    let no_certificate =
-        |reason: String| TlsError::Certificate { path: pair.certificate.clone(), reason };
-    let chain =
-        certificates(&pair.certificate).map_err(|error| no_certificate(base::reason(&error)))?;
-    let first = chain.first().and_then(Certificate::read);
-    let first = first.ok_or_else(|| no_certificate("there is no certificate in it".to_owned()))?;
-    let no_key = |reason: String| TlsError::Key { path: pair.key.clone(), reason };
-    let key = key(pair).map_err(no_key)?;
-    let key = provider.key_provider.load_private_key(key);
-    let key = key.map_err(|error| no_key(error.to_string()))?;
-    if key.public_key().is_some_and(|public| public.as_ref() != first.key) {
-        return Err(no_key("it is not the key of the certificate".to_owned()));
+    store: Option<&TrustStore>,
+) -> Result<(Arc<SingleCertAndKey>, Certificate), TlsError> {
+    let invalid = |reason: String| TlsError::Certificate { path: pair.certificate.clone(), reason };
+    let sections = sections(&pair.certificate).map_err(|error| invalid(error.to_string()))?;
+    let (first, rest) = sections.split_first().ok_or_else(|| invalid(NO_CERTIFICATE.into()))?;
+    let leaf = X509::parse_with_trust(first);
+    let leaf = leaf.map_err(|error| invalid(format!("it is malformed: {error}")))?;
+    let public = PublicKey::new(&leaf.key, RSA_BITS_MIN);
+    let public = public.map_err(|error| invalid(error.to_string()))?;
+    let key = private_key::load(&pair.key, &pair.password, &public)
+        .map_err(|error| TlsError::Key { path: pair.key.clone(), reason: error.to_string() })?;
+    let mut chain = vec![leaf.der.clone()];
+    // Trust settings are not sent. Whether a malformed certificate matters is up to the peer.
+    chain.extend(rest.iter().map(|der| {
+        X509::parse_with_trust(der).map_or_else(|_| CertificateDer::from(der.clone()), |ca| ca.der)
+    }));
+    if let Some(store) = store.filter(|_| rest.is_empty()) {
+        chain.extend(store.intermediates(&leaf, UnixTime::now().as_secs()));
     }
-    Ok((CertifiedKey::new(chain, key), first))
+    Ok((Arc::new(CertifiedKey::new(chain, key).into()), Certificate::of(&leaf)))
 }
 
-fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let text = fs::read(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    found.map_err(io::Error::other)
+/// Returns the decoded certificate sections of a file.
+fn sections(path: &Path) -> Result<Vec<Vec<u8>>, PemError> {
+    let sections = pem::read(path)?;
+    let certificates = sections.iter().filter(|section| LABELS.contains(&section.label.as_str()));
+    certificates.map(pem::Section::decode).collect()
 }
 
-fn key(pair: &Pair) -> Result<PrivateKeyDer<'static>, String> {
-    let text = fs::read(&pair.key).map_err(|error| base::reason(&error))?;
-    let text = String::from_utf8(text).map_err(|_| "it is not a text".to_owned())?;
-    if text.contains(OLD_ENCRYPTION) {
-        return Err("it is encrypted in OpenSSL's old way, which is not read here; 'openssl pkcs8 -topk8 -in \
-                    OLD -out NEW' writes it in the usual one"
-            .to_owned());
-    }
-    let Some(encrypted) = section(&text, EncryptedPrivateKeyInfo::PEM_LABEL) else {
-        return PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| error.to_string());
-    };
-    if pair.password.is_empty() {
-        return Err("it is encrypted, and no password is given".to_owned());
-    }
-    let unreadable = |error: pkcs8::Error| format!("it cannot be decrypted: {error}");
-    let (_, document) = SecretDocument::from_pem(encrypted).map_err(|error| error.to_string())?;
-    let encrypted = EncryptedPrivateKeyInfo::try_from(document.as_bytes()).map_err(unreadable)?;
-    let key = encrypted.decrypt(&pair.password).map_err(unreadable)?;
-    Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
-}
-
-/// The part of a PEM file that is labelled so.
-fn section<'t>(text: &'t str, label: &str) -> Option<&'t str> {
-    let end = format!("-----END {label}-----");
-    let from = text.get(text.find(&format!("-----BEGIN {label}-----"))?..)?;
-    from.get(..from.find(&end)? + end.len())
-}
-
-/// Reads whom to trust. The certificates themselves come along, for one may be shown by its owner.
+/// Loads the trusted certificates; without a file or directory, those of the system.
 pub(super) fn authorities(
     authorities: &Authorities,
-) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), TlsError> {
+    rsa_bits_min: u32,
+) -> Result<Arc<TrustStore>, TlsError> {
+    let Authorities { file, directory } =
+        if *authorities == Authorities::default() { of_system() } else { authorities.clone() };
+    let failed = |path: &Path, reason: String| {
+        TlsError::Authorities(format!("{}: {reason}", path.display()))
+    };
     let mut found = Vec::new();
-    let Authorities { file, directory } = authorities;
-    let named = |path: &Path, error: &io::Error| {
-        TlsError::Authorities(format!("{}: {}", path.display(), base::reason(error)))
-    };
-    let (file, directory) = if file.is_none() && directory.is_none() {
-        of_system()
-    } else {
-        (file.clone(), directory.clone())
-    };
     if let Some(file) = &file {
-        found.extend(certificates(file).map_err(|error| named(file, &error))?);
+        found.extend(sections(file).map_err(|error| failed(file, error.to_string()))?);
     }
     if let Some(directory) = &directory {
-        for entry in fs::read_dir(directory).map_err(|error| named(directory, &error))? {
-            // Keys and other files may lie beside them.
-            let path = entry.map_err(|error| named(directory, &error))?.path();
-            found.extend(certificates(&path).unwrap_or_default());
-        }
+        let paths = listed(directory).map_err(|error| failed(directory, base::reason(&error)))?;
+        // As in OpenSSL, a dangling link or an unreadable file does not affect the other CAs.
+        found.extend(paths.iter().flat_map(|path| sections(path).unwrap_or_default()));
     }
-    let mut roots = RootCertStore::empty();
-    let (added, _) = roots.add_parsable_certificates(found.iter().cloned());
-    if added == 0 {
-        let places: Vec<_> = file.iter().chain(&directory).map(|path| path.display()).collect();
-        let places = places.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        return Err(TlsError::Authorities(format!("{places}: there is no certificate of one")));
+    let mut seen = HashSet::new();
+    let distinct = found.iter().filter(|der| seen.insert(der.as_slice()));
+    let certificates: Vec<X509> =
+        distinct.filter_map(|der| X509::parse_with_trust(der).ok()).collect();
+    if certificates.is_empty() {
+        return Err(match (&file, &directory) {
+            (_, Some(directory)) => {
+                failed(directory, "no certificate found; run 'openssl rehash' on it".into())
+            }
+            (Some(file), None) => failed(file, NO_CERTIFICATE.into()),
+            (None, None) => {
+                TlsError::Authorities("the system has no CA bundle; set SSL_CERT_FILE".into())
+            }
+        });
     }
-    Ok((roots, found))
+    Ok(Arc::new(TrustStore::new(certificates, rsa_bits_min)))
 }
 
-/// Whom this machine trusts, where OpenSSL would look.
-fn of_system() -> (Option<PathBuf>, Option<PathBuf>) {
+/// Returns the trusted files of a CA directory.
+///
+/// OpenSSL reads only the hash names that `openssl rehash` creates, so removing a link retires a CA.
+/// In a directory without any hash name, the files that `openssl rehash` would link are trusted.
+fn listed(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+    let mut paths = entries.collect::<io::Result<Vec<PathBuf>>>()?;
+    if paths.iter().any(|path| is_hash_name(path)) {
+        paths.retain(|path| is_hash_name(path));
+    } else {
+        paths.retain(|path| {
+            let extension = path.extension().unwrap_or_default();
+            EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
+        });
+    }
+    paths.sort_unstable();
+    Ok(paths)
+}
+
+/// A hash name is 8 hexadecimal digits, a dot and a sequence number.
+fn is_hash_name(path: &Path) -> bool {
+    let parts = path.file_name().and_then(|name| name.to_str()?.split_once('.'));
+    parts.is_some_and(|(hash, number)| {
+        hash.len() == 8
+            && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+            && number.parse::<u32>().is_ok()
+    })
+}
+
+/// Returns the CAs of the system, in the locations that OpenSSL uses.
+fn of_system() -> Authorities {
     let named = |name| env::var_os(name).map(PathBuf::from);
     let known = || SYSTEM_FILES.iter().map(PathBuf::from).find(|path| path.is_file());
     match (named("SSL_CERT_FILE"), named("SSL_CERT_DIR")) {
-        (None, None) => (known(), None),
-        named => named,
+        (None, None) => Authorities { file: known(), directory: None },
+        (file, directory) => Authorities { file, directory },
     }
 }

@@ -5,17 +5,22 @@
 //! goes before anything else, and nothing more is sealed until it has gone. Output that comes before the handshake is
 //! over is taken and waits for it, so that a user need not know of the handshake.
 
-use super::{Certificate, broken};
+use super::Certificate;
+use super::failures::{FailureLog, broken};
 use crate::Read;
 use base::lock::{Mutex, Rank};
 use rustix::buffer::spare_capacity;
 use rustix::io::{Errno, retry_on_intr};
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, send, sendmsg};
+use rustix::net::{
+    RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, getpeername, recv, send, sendmsg, shutdown,
+};
 use rustls::Connection;
 use std::fmt;
 use std::io::{self, BufRead, IoSlice, Write};
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// Bytes received at once.
@@ -37,6 +42,8 @@ pub(crate) struct Session {
     is_greeting: AtomicBool,
     /// The socket waits when it is read or written.
     waits: bool,
+    /// Where a failed handshake is reported.
+    failures: Option<Arc<FailureLog>>,
 }
 
 struct State {
@@ -48,21 +55,39 @@ struct State {
     early: Vec<u8>,
     /// Something has come from the peer.
     has_heard: bool,
-    /// The peer has said that it will send no more.
+    /// Application data has arrived. Until then, a TLS 1.3 server may still reject the handshake.
+    has_data: bool,
+    /// The peer has sent `close_notify`.
     has_ended: bool,
+    /// The error that ended the session. `rustls` must get no input after one.
+    failure: Option<rustls::Error>,
 }
 
 impl Session {
-    pub(crate) fn new(mut tls: Connection, waits: bool) -> Session {
+    pub(super) fn new(
+        mut tls: Connection,
+        waits: bool,
+        failures: Option<Arc<FailureLog>>,
+    ) -> Session {
         // What is sealed at once has a limit of its own, above.
         tls.set_buffer_limit(None);
         let (owed, early) = (Vec::new(), Vec::new());
-        let state = State { tls, owed, sent: 0, early, has_heard: false, has_ended: false };
+        let state = State {
+            tls,
+            owed,
+            sent: 0,
+            early,
+            has_heard: false,
+            has_data: false,
+            has_ended: false,
+            failure: None,
+        };
         Session {
             state: Mutex::new(Rank::Leaf, state),
             owed: AtomicUsize::new(0),
             is_greeting: AtomicBool::new(true),
             waits,
+            failures,
         }
     }
 
@@ -131,11 +156,21 @@ impl Session {
             let was_greeting = self.is_greeting();
             let mut state = self.state.lock();
             let opened = state.open(&received, input);
+            // The alert may make the peer reset the connection, after which it has no address.
+            let failed_peer = (opened.is_err() && !state.has_data).then(|| peer(socket));
             // The peer's turn may be next, and it is told what was wrong.
             let sent = state.send(Wire::new(socket));
             self.note(&state);
             let has_ended = state.has_ended;
             drop(state);
+            if let (Err(error), Some(peer), Some(log)) = (&opened, failed_peer, &self.failures) {
+                log.record(peer, error);
+            }
+            if has_ended {
+                // Keeps the socket readable, so that a caller that gets data now is woken for the
+                // end, even if the peer leaves the connection open. It fails only after a reset.
+                let _ = shutdown(socket, Shutdown::Read);
+            }
             match (opened?, sent?) {
                 (0, ()) if has_ended => return Ok(Read::End),
                 (0, ()) if self.waits && was_greeting == self.is_greeting() => {}
@@ -177,17 +212,22 @@ impl Session {
 impl State {
     /// Opens what was received; gives how many bytes `input` has got.
     fn open(&mut self, mut received: &[u8], input: &mut Vec<u8>) -> io::Result<usize> {
+        if let Some(error) = &self.failure {
+            return Err(broken(error.clone()));
+        }
         if !self.has_heard && !received.first().is_some_and(|first| RECORD_TYPES.contains(first)) {
             // It would take an alert for a reply.
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer does not speak TLS"));
         }
         self.has_heard = true;
         let before = input.len();
-        while !received.is_empty() {
-            self.tls.read_tls(&mut received)?;
-            let state = self.tls.process_new_packets().map_err(broken)?;
+        // `rustls` consumes nothing after `close_notify`. The rest is ignored (RFC 8446, section 6.1).
+        while !received.is_empty() && self.tls.read_tls(&mut received)? > 0 {
+            let state = self.tls.process_new_packets();
+            let state = state.map_err(|error| broken(self.failure.insert(error).clone()))?;
             self.has_ended |= state.peer_has_closed();
             let mut left = state.plaintext_bytes_to_read();
+            self.has_data |= left > 0;
             let mut reader = self.tls.reader();
             while left > 0 {
                 let piece = reader.fill_buf()?;
@@ -233,6 +273,10 @@ impl State {
         }
         Ok(())
     }
+}
+
+fn peer(socket: BorrowedFd<'_>) -> Option<SocketAddr> {
+    getpeername(socket).ok()??.try_into().ok()
 }
 
 impl fmt::Debug for Session {

@@ -1,39 +1,50 @@
 //! The two sides of a handshake: who was connected to, and who has connected.
 
+use super::chain::TrustStore;
+use super::ciphers::Policy;
+use super::failures::{FailureLog, broken};
 use super::sessions::Sessions;
-use super::trust::{OfClients, OfServers, no_name};
-use super::{Certificate, ClientRules, ServerRules, Session, Speech, Strangers, TlsError};
-use super::{broken, ciphers, files};
+use super::trust::{ClientVerifier, ServerVerifier, no_name};
+use super::{
+    Authorities, Certificate, ClientRules, ServerRules, Session, Strangers, TlsError, files,
+};
 use crate::Socket;
 use rustix::fs::{OFlags, fcntl_getfl};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::ServerName;
-use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
-use rustls::sign::SingleCertAndKey;
+use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
-/// What a server makes of those who connect.
+/// The server side of handshakes.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
     config: Arc<ServerConfig>,
+    /// The configuration for other nodes; `None` without trusted CAs.
+    node_config: Option<Arc<ServerConfig>>,
     certificate: Certificate,
     authority: Option<Certificate>,
+    warnings: Vec<String>,
+    pub(super) failures: Option<Arc<FailureLog>>,
 }
 
-/// What one who connects makes of servers.
+/// The client side of handshakes.
 #[derive(Clone, Debug)]
 pub struct Connector {
+    /// The configuration that verifies only the server's chain.
     config: Arc<ClientConfig>,
+    /// The configuration that also verifies the server's name, unless that check is off.
+    named_config: Option<Arc<ClientConfig>>,
     certificate: Option<Certificate>,
+    pub(super) failures: Option<Arc<FailureLog>>,
 }
 
-fn provider(speech: &Speech) -> Result<Arc<CryptoProvider>, TlsError> {
-    let cipher_suites = ciphers::suites(speech)?;
-    Ok(Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() }))
+fn provider(policy: &Policy) -> Arc<CryptoProvider> {
+    let cipher_suites = policy.suites.clone();
+    Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() })
 }
 
 impl Acceptor {
@@ -42,31 +53,45 @@ impl Acceptor {
     /// # Errors
     /// What of it cannot be used.
     pub fn new(rules: &ServerRules) -> Result<Acceptor, TlsError> {
-        let provider = provider(&rules.speech)?;
-        let versions = ciphers::versions(&rules.speech)?;
-        let (key, certificate) = files::pair(&rules.pair, &provider)?;
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&versions)?;
-        let mut authority = None;
-        let builder = if rules.strangers == Strangers::Unasked {
-            builder.with_no_client_auth()
-        } else {
-            let trusted = files::authorities(&rules.authorities)?;
-            authority =
-                trusted.1.iter().filter_map(Certificate::read).min_by_key(|one| one.until_s);
-            let is_open = rules.strangers == Strangers::Welcome;
-            builder.with_client_cert_verifier(OfClients::new(trusted, is_open, &provider)?)
+        let policy = Policy::new(&rules.speech)?;
+        let verifies_clients = rules.strangers != Strangers::Unasked;
+        let store = (verifies_clients || rules.authorities != Authorities::default())
+            .then(|| files::authorities(&rules.authorities, policy.rsa_bits_min))
+            .transpose()?;
+        let (key, certificate) = files::pair(&rules.pair, store.as_deref())?;
+        let builder = ServerConfig::builder_with_provider(provider(&policy))
+            .with_protocol_versions(&policy.versions)?;
+        let configure = |store: Option<&Arc<TrustStore>>, requires_certificate, sessions| {
+            let builder = match store.cloned() {
+                Some(store) => {
+                    builder.clone().with_client_cert_verifier(Arc::new(ClientVerifier {
+                        store,
+                        requires_certificate,
+                    }))
+                }
+                None => builder.clone().with_no_client_auth(),
+            };
+            let mut config = builder.with_cert_resolver(key.clone());
+            config.ignore_client_order = rules.prefers_own_ciphers;
+            if let Some((count, seconds)) = sessions {
+                config.session_storage = Sessions::new(count, seconds);
+            } else {
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+            }
+            Arc::new(config)
         };
-        let shown: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(key));
-        let mut config = builder.with_cert_resolver(shown);
-        config.ignore_client_order = rules.prefers_own_ciphers;
-        if let Some((count, seconds)) = rules.sessions {
-            config.session_storage = Sessions::new(count, seconds);
-        } else {
-            config.session_storage = Arc::new(NoServerSessionStorage {});
-            config.send_tls13_tickets = 0;
-        }
-        Ok(Acceptor { config: Arc::new(config), certificate, authority })
+        let for_clients = store.as_ref().filter(|_| verifies_clients);
+        let trusted = for_clients.iter().flat_map(|store| store.certificates());
+        Ok(Acceptor {
+            config: configure(for_clients, rules.strangers == Strangers::Refused, rules.sessions),
+            // Resuming a client's session would skip the certificate check, so nodes cannot resume.
+            node_config: store.as_ref().map(|store| configure(Some(store), true, None)),
+            certificate,
+            authority: trusted.min_by_key(|one| one.validity_s().1).map(Certificate::of),
+            warnings: policy.warnings,
+            failures: None,
+        })
     }
 
     /// Encrypts a socket that somebody has connected to. The handshake goes on as it is read.
@@ -74,9 +99,27 @@ impl Acceptor {
     /// # Errors
     /// The rules allow no connection at all.
     pub fn accept(&self, socket: Socket) -> io::Result<Socket> {
-        let tls = ServerConnection::new(Arc::clone(&self.config)).map_err(broken)?;
+        self.accept_with(&self.config, socket)
+    }
+
+    /// Like [`Acceptor::accept`], but always requires a certificate from a trusted CA.
+    ///
+    /// # Errors
+    /// No CA is configured.
+    pub fn accept_node(&self, socket: Socket) -> io::Result<Socket> {
+        let missing = || io::Error::other("no CA certificate is configured");
+        self.accept_with(self.node_config.as_ref().ok_or_else(missing)?, socket)
+    }
+
+    fn accept_with(&self, config: &Arc<ServerConfig>, socket: Socket) -> io::Result<Socket> {
+        let tls = ServerConnection::new(Arc::clone(config)).map_err(broken)?;
         let waits = waits(&socket)?;
-        Ok(socket.encrypted(Session::new(tls.into(), waits)))
+        Ok(socket.encrypted(Session::new(tls.into(), waits, self.failures.clone())))
+    }
+
+    /// Returns log lines about settings that cannot take full effect.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// The server's own certificate.
@@ -96,24 +139,31 @@ impl Connector {
     /// # Errors
     /// What of it cannot be used.
     pub fn new(rules: &ClientRules) -> Result<Connector, TlsError> {
-        let provider = provider(&rules.speech)?;
-        let versions = ciphers::versions(&rules.speech)?;
-        let trusted = rules.authorities.as_ref().map(files::authorities).transpose()?;
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&versions)?
-            .dangerous()
-            .with_custom_certificate_verifier(OfServers::new(trusted, &provider)?);
-        let (mut config, certificate) = match &rules.pair {
-            Some(pair) => {
-                let (key, certificate) = files::pair(pair, &provider)?;
-                let shown = Arc::new(SingleCertAndKey::from(key));
-                (builder.with_client_cert_resolver(shown), Some(certificate))
-            }
-            None => (builder.with_no_client_auth(), None),
+        let policy = Policy::new(&rules.speech)?;
+        let load = |authorities| files::authorities(authorities, policy.rsa_bits_min);
+        let store = rules.authorities.as_ref().map(load).transpose()?;
+        let pair = rules.pair.as_ref().map(|pair| files::pair(pair, store.as_deref()));
+        let (key, certificate) = pair.transpose()?.unzip();
+        let builder = ClientConfig::builder_with_provider(provider(&policy))
+            .with_protocol_versions(&policy.versions)?;
+        let configure = |verifies_name| {
+            let verifier = Arc::new(ServerVerifier { store: store.clone(), verifies_name });
+            let builder = builder.clone().dangerous().with_custom_certificate_verifier(verifier);
+            let mut config = match key.clone() {
+                Some(key) => builder.with_client_cert_resolver(key),
+                None => builder.with_no_client_auth(),
+            };
+            // Connections are few and last long.
+            config.resumption = Resumption::disabled();
+            Arc::new(config)
         };
-        // Connections are few and last long.
-        config.resumption = Resumption::disabled();
-        Ok(Connector { config: Arc::new(config), certificate })
+        let named_config = store.is_some().then(|| configure(true));
+        Ok(Connector { config: configure(false), named_config, certificate, failures: None })
+    }
+
+    /// Makes [`Connector::connect`] send its name (SNI) without verifying it, as `redis-cli` does.
+    pub fn without_name_check(self) -> Connector {
+        Connector { named_config: None, ..self }
     }
 
     /// Encrypts a socket that connects. One that waits is returned when the handshake is over; that of another goes on
@@ -122,13 +172,15 @@ impl Connector {
     /// # Errors
     /// Why the two do not agree, of a socket that waits; the name is none.
     pub fn connect(&self, socket: Socket, name: Option<&str>) -> io::Result<Socket> {
-        let name = match name {
-            Some(name) => ServerName::try_from(name.to_owned()).map_err(io::Error::other)?,
-            None => no_name(),
+        let name = name.map(|name| ServerName::try_from(name.to_owned()));
+        let (config, name) = match (&self.named_config, name) {
+            (Some(config), Some(name)) => (config, name.map_err(io::Error::other)?),
+            // SNI cannot carry an invalid name, and nothing else depends on it.
+            (_, name) => (&self.config, name.and_then(Result::ok).unwrap_or_else(no_name)),
         };
-        let tls = ClientConnection::new(Arc::clone(&self.config), name).map_err(broken)?;
+        let tls = ClientConnection::new(Arc::clone(config), name).map_err(broken)?;
         let waits = waits(&socket)?;
-        let session = Session::new(tls.into(), waits);
+        let session = Session::new(tls.into(), waits, self.failures.clone());
         if waits {
             session.greet(socket.as_fd())?;
         }

@@ -1,11 +1,18 @@
 //! Both ends of encrypted connections, with certificates made here: who is believed, and that bytes arrive.
 
+mod chains;
+mod cipher_lists;
+mod closing;
+mod formats;
+mod openssl;
+mod read_loop;
+
 use super::authority::{Authority, Issued, Term};
 use super::*;
 use crate::{Read, Socket};
 use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use tempfile::TempDir;
@@ -86,6 +93,11 @@ fn exchange(
         Acceptor::new(server).unwrap().accept(one).unwrap(),
         Connector::new(client).unwrap().connect(other, name).unwrap(),
     ];
+    exchange_over(&ends, bytes)
+}
+
+/// Like [`exchange`], for a server socket and a client socket.
+fn exchange_over(ends: &[Socket; 2], bytes: &[u8]) -> Result<(), [Option<String>; 2]> {
     let (mut sent, mut got) = ([0; 2], [Vec::new(), Vec::new()]);
     let mut errors = [None, None];
     // Each turn moves something, or the other end has failed.
@@ -139,15 +151,15 @@ fn who_is_not_trusted_is_refused() {
         (server.clone(), client.clone(), None, ""),
         (server.clone(), client.clone(), Some("localhost"), ""),
         (server.clone(), client.clone(), Some("elsewhere"), "not valid for name"),
-        (of_server("cut"), client.clone(), Some("localhost"), "invalid peer certificate"),
-        (of_server("stranger"), client.clone(), None, "UnknownIssuer"),
+        (of_server("cut"), client.clone(), Some("localhost"), "not valid for name"),
+        (of_server("stranger"), client.clone(), None, "unable to get local issuer"),
         (of_server("stranger"), credulous, None, ""),
         (of_server("old"), client.clone(), None, "expired"),
-        (server.clone(), of_client("stranger"), None, "UnknownIssuer"),
+        (server.clone(), of_client("stranger"), None, "unable to get local issuer"),
         (server.clone(), of_client("old"), None, "expired"),
         (server.clone(), nobody.clone(), None, "no certificates"),
         (open(Strangers::Welcome), nobody.clone(), None, ""),
-        (open(Strangers::Welcome), of_client("stranger"), None, "UnknownIssuer"),
+        (open(Strangers::Welcome), of_client("stranger"), None, "unable to get local issuer"),
         (open(Strangers::Unasked), nobody, None, ""),
         // Its certificate is itself what is trusted.
         (alone, of_client("stranger"), None, ""),
@@ -202,6 +214,47 @@ fn certificates_of_version_1_speak_for_their_owner() {
             assert_eq!(result.is_ok(), is_good, "{name} {protocols}");
         }
     }
+}
+
+#[test]
+fn nodes_need_a_certificate_whatever_clients_need() {
+    let folder = Folder::new();
+    for strangers in [Strangers::Unasked, Strangers::Welcome, Strangers::Refused] {
+        for (name, is_accepted) in
+            [(None, false), (Some("stranger"), false), (Some("client"), true)]
+        {
+            let keeper = Keeper::default();
+            let acceptor = Acceptor::new(&ServerRules { strangers, ..folder.server() }).unwrap();
+            keeper.replace(Some(Sides { acceptor, connector: None }));
+            let client =
+                ClientRules { pair: name.map(|name| folder.pair(name)), ..folder.client() };
+            let (one, other) = sockets();
+            let client = Connector::new(&client).unwrap().connect(other, None).unwrap();
+            let result = exchange_over(&[keeper.accept_node(one).unwrap(), client], b"PING");
+            assert_eq!(result.is_ok(), is_accepted, "{strangers:?} {name:?}");
+            let failures = keeper.handshake_failures().unwrap();
+            assert_eq!(failures.count, u64::from(!is_accepted));
+            assert_eq!(
+                failures.last.is_some_and(|text| text.contains("certificate")),
+                !is_accepted
+            );
+        }
+    }
+}
+
+#[test]
+fn a_name_can_be_sent_without_being_verified() {
+    let folder = Folder::new();
+    let acceptor = Acceptor::new(&folder.server()).unwrap();
+    let connector = Connector::new(&folder.client()).unwrap().without_name_check();
+    let (one, other) = sockets();
+    let client = connector.connect(other, Some("router.example")).unwrap();
+    assert_eq!(exchange_over(&[acceptor.accept(one).unwrap(), client], b"PING"), Ok(()));
+    let (plain, other) = sockets();
+    connector.connect(other, Some("router.example")).unwrap().write(b"PING").unwrap();
+    let mut hello = Vec::with_capacity(4096);
+    plain.read(&mut hello).unwrap();
+    assert!(String::from_utf8_lossy(&hello).contains("router.example"));
 }
 
 #[test]
@@ -297,8 +350,6 @@ fn files_that_cannot_be_used_are_named() {
     let empty = Authorities { file: Some(folder.path("server.key")), directory: None };
     let rules = ServerRules { authorities: empty, ..server.clone() };
     assert!(error(&rules).starts_with("Failed to configure CA certificate(s) file/directory: "));
-    fs::write(folder.path("old-way"), "-----BEGIN X-----\nProc-Type: 4,ENCRYPTED\n").unwrap();
-    assert!(error(&of(with_key("old-way"))).contains("openssl pkcs8 -topk8"));
     let directory = Authorities { file: None, directory: Some(folder.path("")) };
     assert!(Acceptor::new(&ServerRules { authorities: directory, ..server }).is_ok());
 }

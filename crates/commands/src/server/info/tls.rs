@@ -11,6 +11,10 @@ pub(super) const FIELDS: &[Field] = &[
     When("tls_client_cert_expires_in_seconds", |facts| seconds_left(facts, 1)),
     When("tls_ca_cert_serial", |facts| serial(facts, 2)),
     When("tls_ca_cert_expires_in_seconds", |facts| seconds_left(facts, 2)),
+    When("tls_handshake_failures", |facts| {
+        Some(facts.node.tls.handshake_failures()?.count.to_string())
+    }),
+    When("tls_handshake_last_error", |facts| facts.node.tls.handshake_failures()?.last),
 ];
 
 /// The server's certificate, the one that it shows when it connects, or that of the authority.
