@@ -24,6 +24,8 @@ pub(crate) struct Options {
     /// The server that `/metrics` is about; empty for none.
     pub(crate) address: String,
     pub(crate) manner: Manner,
+    /// Glob patterns for the `/scrape` targets that receive `--redis.password`.
+    pub(crate) password_targets: Vec<String>,
     pub(crate) password_file: String,
     pub(crate) passwords: Passwords,
     pub(crate) wanted: Wanted,
@@ -148,15 +150,19 @@ impl Values<'_> {
         }
         let manner = self.manner()?;
         let password_file = self.text("redis.password-file");
-        let passwords = if manner.password.is_empty() && !password_file.is_empty() {
-            passwords(&password_file)?
-        } else {
-            Passwords::new()
+        let passwords = match passwords(&password_file) {
+            Ok(passwords) => passwords,
+            // With `--redis.password`, `redis_exporter` starts even if the file is missing.
+            Err(_) if password_file.is_empty() || !manner.password.is_empty() => Passwords::new(),
+            Err(text) => return Err(text),
         };
+        let patterns = self.text("redis.password-targets");
+        let patterns = patterns.split(',').map(str::trim).filter(|pattern| !pattern.is_empty());
         let level = Level::parse(&self.text("log-level")).unwrap_or(Level::Info);
         Ok(Box::new(Options {
             address: self.text("redis.addr"),
             manner,
+            password_targets: patterns.map(str::to_owned).collect(),
             password_file,
             passwords,
             wanted: self.wanted()?,

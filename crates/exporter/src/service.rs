@@ -4,7 +4,7 @@ use crate::collect;
 use crate::log::Level;
 use crate::options::{self, Options};
 use crate::page::{CONTENT_TYPE, Page};
-use crate::target::{Passwords, Target};
+use crate::target::{Manner, Passwords, Target};
 use crate::{cluster, process};
 use base::lock::{Mutex, Rank};
 use subtle::ConstantTimeEq;
@@ -29,6 +29,11 @@ struct Counts {
 
 impl Service {
     pub(crate) fn new(options: Options) -> Service {
+        if sends_password_everywhere(&options) {
+            let text = "--redis.password is sent to every /scrape target, because --redis.addr is \
+                        empty; restrict the targets with --redis.password-targets";
+            options.log.say(Level::Warning, text);
+        }
         let passwords = Mutex::new(Rank::Settings, options.passwords.clone());
         Service { options, passwords, counts: Mutex::new(Rank::Leaf, Counts::default()) }
     }
@@ -124,13 +129,40 @@ impl Service {
         if let Some(user) = user {
             manner.user = user;
         }
-        let target = match Target::parse(&address, &manner, &self.passwords.lock()) {
+        let parse = |manner: &Manner| Target::parse(&address, manner, &self.passwords.lock());
+        if !manner.password.is_empty() && !parse(&manner).is_ok_and(|to| self.gets_password(&to)) {
+            manner.password.clear();
+        }
+        let target = match parse(&manner) {
             Ok(target) => target,
             Err(text) => return refused(&format!("Invalid 'target' parameter: {text}")),
         };
         let (page, took) = self.scraped(Some(Ok(target)), &wanted);
         let counts = Counts { scrapes: 1.0, seconds: took.unwrap_or_default(), refused: 0.0 };
         Response::page(CONTENT_TYPE, format!("{page}{}", self.counted(counts, true)))
+    }
+
+    /// Returns whether a `/scrape` target may receive `--redis.password`. The HTTP client chooses
+    /// the target, so it could otherwise have the password sent to a server of its own.
+    fn gets_password(&self, target: &Target) -> bool {
+        let (options, endpoint) = (&self.options, target.endpoint());
+        let is_listed =
+            |pattern: &String| base::glob::matches(pattern.as_bytes(), endpoint.as_bytes(), true);
+        if sends_password_everywhere(options) || options.password_targets.iter().any(is_listed) {
+            return true;
+        }
+        let Ok(own) = self.target(&options.address) else { return false };
+        if options.address.is_empty() || own.is_encrypted() && !target.is_encrypted() {
+            return false;
+        }
+        let is_in_cluster = || {
+            let nodes = own.connect().and_then(|mut server| server.text(&["CLUSTER", "NODES"]));
+            nodes.is_ok_and(|text| {
+                [false, true].iter().any(|&named| cluster::nodes(&text, named).contains(&endpoint))
+            })
+        };
+        own.endpoint().eq_ignore_ascii_case(&endpoint)
+            || options.wanted.is_cluster && is_in_cluster()
     }
 
     fn target(&self, address: &str) -> Result<Target, String> {
@@ -246,6 +278,15 @@ impl Service {
             }
         }
     }
+}
+
+/// With an empty `--redis.addr`, the password can only be meant for `/scrape` targets. This is the
+/// multi-target setup of `redis_exporter`.
+fn sends_password_everywhere(options: &Options) -> bool {
+    options.address.is_empty()
+        && options.password_targets.is_empty()
+        && options.web.scrapes_others
+        && !options.manner.password.is_empty()
 }
 
 /// `address` without the user and the password in it, and the user.

@@ -3,9 +3,10 @@
 use crate::asker::{Asker, reason};
 use base::HostPort;
 use std::collections::HashMap;
+use std::io::ErrorKind;
 use std::time::Duration;
 use wireclient::tls::{Authorities, ClientRules, Connector, Pair, Speech};
-use wireclient::{Address, Client, uri};
+use wireclient::{Address, Client, ClientError, uri};
 
 const PORT: u16 = 6379;
 
@@ -51,14 +52,16 @@ impl Manner {
 pub(crate) struct Target {
     address: Address,
     is_encrypted: bool,
+    /// The host through which this cluster node was discovered.
+    seed_host: Option<String>,
     db: u32,
     manner: Manner,
 }
 
 impl Target {
     /// The server that `text` names: `redis://[[user]:password@]host[:port][/db]` with the schemes `redis`, `rediss`,
-    /// `valkey` and `valkeys`, `unix://path`, or a host with its port alone. What it says itself counts more than
-    /// `passwords`, and these more than `manner`.
+    /// `valkey` and `valkeys`, `unix://path`, or a host with its port alone. A password in `text` takes precedence
+    /// over the password of `manner`, and that over `passwords`.
     ///
     /// # Errors
     /// Why it cannot be read; it may hold a password, and is not repeated.
@@ -70,11 +73,13 @@ impl Target {
         let mut manner = manner.clone();
         if let Some(path) = text.strip_prefix("unix://") {
             let address = Address::Unix(path.into());
-            return Ok(Target { address, is_encrypted: false, db: 0, manner });
+            return Ok(Target { address, is_encrypted: false, seed_host: None, db: 0, manner });
         }
         let text = if text.contains("://") { text.to_owned() } else { format!("redis://{text}") };
         let uri = uri::parse(&text).map_err(|error| format!("invalid redis address: {error}"))?;
-        if let Some(password) = passwords.get(&without_password(&text, &manner.user)) {
+        if manner.password.is_empty()
+            && let Some(password) = passwords.get(&without_password(&text, &manner.user))
+        {
             manner.password.clone_from(password);
         }
         if let Some(password) = uri.password {
@@ -85,6 +90,7 @@ impl Target {
         Ok(Target {
             address: Address::tcp(host, uri.port.unwrap_or(PORT)),
             is_encrypted: uri.is_encrypted,
+            seed_host: None,
             db: uri.db.unwrap_or(0),
             manner,
         })
@@ -92,7 +98,27 @@ impl Target {
 
     /// Another node, spoken to in the same way.
     pub(crate) fn at(&self, node: HostPort) -> Target {
-        Target { address: Address::Tcp(node), ..self.clone() }
+        let seed_host = self.seed_host.as_deref().or(self.host()).map(str::to_owned);
+        Target { address: Address::Tcp(node), seed_host, ..self.clone() }
+    }
+
+    fn host(&self) -> Option<&str> {
+        match &self.address {
+            Address::Tcp(at) => Some(&at.host),
+            Address::Unix(_) => None,
+        }
+    }
+
+    /// Returns `HOST:PORT`, or the path of a Unix socket.
+    pub(crate) fn endpoint(&self) -> String {
+        match &self.address {
+            Address::Tcp(at) => format!("{}:{}", at.host, at.port),
+            Address::Unix(path) => path.display().to_string(),
+        }
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.is_encrypted
     }
 
     /// The scheme of addresses like this.
@@ -105,11 +131,7 @@ impl Target {
     /// # Errors
     /// Why the server cannot be asked.
     pub(crate) fn connect(&self) -> Result<Asker, String> {
-        let connector = self.is_encrypted.then(|| self.manner.connector()).transpose()?;
-        let name = Some(self.manner.server_name.as_str()).filter(|name| !name.is_empty());
-        let tls = connector.as_ref().map(|connector| (connector, name));
-        let mut client = Client::connect_over(&self.address, self.manner.timeout, tls)
-            .map_err(|error| reason(&error))?;
+        let mut client = self.open()?;
         if !self.manner.password.is_empty() {
             let user = Some(self.manner.user.as_str()).filter(|user| !user.is_empty());
             client.auth(user, &self.manner.password).map_err(|error| reason(&error))?;
@@ -119,6 +141,28 @@ impl Target {
             asker.ask(&["SELECT", &self.db.to_string()])?;
         }
         Ok(asker)
+    }
+
+    /// Opens the connection. The certificate must be valid for `--tls-server-name`, or else for the host.
+    fn open(&self) -> Result<Client, String> {
+        let connector = self.is_encrypted.then(|| self.manner.connector()).transpose()?;
+        let open = |name| {
+            let tls = connector.as_ref().map(|connector| (connector, name));
+            Client::connect_over(&self.address, self.manner.timeout, tls)
+        };
+        let name = Some(self.manner.server_name.as_str()).filter(|name| !name.is_empty());
+        let opened = match open(name.or(self.host())) {
+            // Cluster nodes announce IP addresses, but often share the certificate of their seed.
+            Err(ClientError::Connect { source, .. })
+                if source.kind() == ErrorKind::InvalidData
+                    && name.is_none()
+                    && self.seed_host.is_some() =>
+            {
+                open(self.seed_host.as_deref())
+            }
+            opened => opened,
+        };
+        opened.map_err(|error| reason(&error))
     }
 }
 
@@ -141,7 +185,7 @@ mod tests {
         let manner = Manner { user: "u".into(), password: "flag".into(), ..Manner::default() };
         let passwords = [("redis://u@h:7", "file")].map(|(a, b)| (a.into(), b.into())).into();
         for (text, address, password) in [
-            ("h:7", Address::tcp("h", 7), "file"),
+            ("h:7", Address::tcp("h", 7), "flag"),
             ("redis://h:8", Address::tcp("h", 8), "flag"),
             ("valkeys://x:own@h", Address::tcp("h", 6379), "own"),
             ("redis://:own@h:7/3", Address::tcp("h", 7), "own"),
@@ -149,6 +193,59 @@ mod tests {
         ] {
             let target = Target::parse(text, &manner, &passwords).unwrap();
             assert_eq!((target.address, &*target.manner.password), (address, password), "{text}");
+        }
+        let manner = Manner { password: String::new(), ..manner };
+        assert_eq!(Target::parse("h:7", &manner, &passwords).unwrap().manner.password, "file");
+    }
+
+    #[test]
+    fn the_certificate_must_be_valid_for_the_host() {
+        use transport::tls::authority::{Authority, Term};
+        use transport::tls::{Acceptor, ServerRules, Strangers};
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            std::fs::write(dir.path().join(name), text).unwrap();
+            dir.path().join(name)
+        };
+        let ca = Authority::new("ca").unwrap();
+        let authorities = write("ca.crt", ca.certificate()).display().to_string();
+        let issued = ca.issue("server", &["localhost", "db.example"], Term::Open).unwrap();
+        let (certificate, key) = (write("crt", &issued.certificate), write("key", &issued.key));
+        let pair = Pair { certificate, key, password: Vec::new() };
+        let rules = ServerRules { pair, strangers: Strangers::Unasked, ..ServerRules::default() };
+        let acceptor = Acceptor::new(&rules).unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                let socket = std::os::fd::OwnedFd::from(stream.unwrap()).into();
+                let _ = acceptor.accept(socket).unwrap().read(&mut Vec::new());
+            }
+        });
+        for (host, name, is_credulous, through_seed, is_accepted) in [
+            ("localhost", "", false, false, true),
+            ("127.0.0.1", "", false, false, false),
+            ("127.0.0.1", "db.example", false, false, true),
+            ("localhost", "other.example", false, false, false),
+            ("127.0.0.1", "", true, false, true),
+            ("localhost", "", false, true, true),
+            ("other.example", "", false, true, false),
+        ] {
+            let manner = Manner {
+                timeout: Duration::from_secs(30),
+                server_name: name.into(),
+                is_credulous,
+                authorities: authorities.clone(),
+                ..Manner::default()
+            };
+            let address = format!("rediss://{host}:{port}");
+            let mut target = Target::parse(&address, &manner, &Passwords::new()).unwrap();
+            if through_seed {
+                target = target.at(HostPort::new("127.0.0.1", port));
+            }
+            let error = target.connect().err();
+            assert_eq!(error.is_none(), is_accepted, "{host} {name}: {error:?}");
+            assert!(error.is_none_or(|error| error.contains("not valid for name")));
         }
     }
 

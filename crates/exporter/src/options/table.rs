@@ -82,6 +82,11 @@ pub(super) const FLAGS: &[Flag] = &[
     text("redis.addr", "redis://localhost:6379", "the server that /metrics is about; empty: none"),
     text("redis.user", "", "user for AUTH"),
     text("redis.password", "", "password for AUTH"),
+    text(
+        "redis.password-targets",
+        "",
+        "comma-separated HOST:PORT patterns of /scrape targets that get --redis.password",
+    ),
     text("redis.password-file", "", "JSON object from redis://[USER@]HOST:PORT to passwords"),
     text("connection-timeout", "15s", "how long to wait for a server"),
     text("group", "", "value of a label 'group' on every series"),

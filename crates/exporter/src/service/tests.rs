@@ -128,6 +128,35 @@ fn passwords_of_others_come_from_the_file_which_can_be_read_anew() {
 }
 
 #[test]
+fn the_password_option_is_sent_only_to_configured_targets() {
+    // These servers are down for a client that sends the password, and up for any other.
+    let detector = || listed(&[("AUTH secret", "-ERR password received\r\n"), INFO]).to_string();
+    let (node, other) = (detector(), detector());
+    let nodes = format!("a {node}@17 master - 0 0 1 x\n");
+    let nodes = format!("${}\r\n{nodes}\r\n", nodes.len());
+    let seed = listed(&[("AUTH", "+OK\r\n"), ("CLUSTER NODES", &nodes)]);
+    let (at_node, at_seed) = (format!("--redis.addr={node}"), format!("--redis.addr={seed}"));
+    let only_node = format!("--redis.password-targets=unused:1, {node}");
+    for (options, target, is_sent) in [
+        (vec![&*at_node], &node, true),
+        (vec![&at_node], &other, false),
+        (vec![&format!("--redis.addr=rediss://{node}")], &node, false),
+        (vec![&at_seed], &node, false),
+        (vec![&at_seed, "--is-cluster"], &node, true),
+        (vec![&at_seed, "--is-cluster"], &other, false),
+        (vec![&at_seed, "--redis.password-targets=127.0.0.1:*"], &other, true),
+        (vec!["--redis.addr=", &only_node], &node, true),
+        (vec!["--redis.addr=", &only_node], &other, false),
+        (vec!["--redis.addr="], &other, true),
+    ] {
+        let service = service(&[&options[..], &["--redis.password=secret"]].concat());
+        let page = get(&service, "/scrape", &[("target", target)]).1;
+        assert_eq!(page.contains("password received"), is_sent, "{options:?} {target}\n{page}");
+        assert_eq!(page.contains("redis_up 1"), !is_sent, "{options:?} {target}\n{page}");
+    }
+}
+
+#[test]
 fn nodes_are_listed_for_prometheus() {
     let address = listed(&[("CLUSTER NODES", "$33\r\na 10.0.0.1:7@17 master - 0 0 1 x\n\r\n")]);
     let service = service(&["--is-cluster", &format!("--redis.addr={address}")]);
