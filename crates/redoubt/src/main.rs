@@ -16,6 +16,7 @@ mod logging;
 mod migrate;
 mod replication;
 mod resolver;
+mod secrets;
 mod sentinel;
 mod server;
 mod supervisor;
@@ -128,6 +129,8 @@ fn main() -> ExitCode {
     let (role, skip) = role_of(&name, first.as_deref());
     if matches!(role, Role::Server | Role::Sentinel) {
         title::make_room(&mut words);
+    } else {
+        title::hide_passwords();
     }
     let rest: Vec<OsString> = words.iter().skip(skip).cloned().collect();
     let texts: Vec<String> = rest.iter().map(|word| word.to_string_lossy().into_owned()).collect();

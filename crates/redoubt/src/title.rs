@@ -109,26 +109,21 @@ fn write(title: &[u8]) -> io::Result<()> {
     OpenOptions::new().write(true).open("/proc/self/mem")?.write_all_at(&bytes, begin)
 }
 
-/// Puts asterisks in the place of `secret` where the command line is shown. It may be that it cannot be
-/// done, where `/proc` is not there.
-pub(crate) fn hide(secret: &str) {
+/// Masks the passwords in the command line that `ps` shows. Call it after the arguments have been copied. It has no
+/// effect without a writable `/proc`.
+pub(crate) fn hide_passwords() {
     let hidden = || -> io::Result<()> {
-        let stat = fs::read_to_string("/proc/self/stat")?;
-        let (begin, _) = words_at(&stat).ok_or(io::ErrorKind::NotFound)?;
-        let words = fs::read("/proc/self/cmdline")?;
-        let memory = OpenOptions::new().write(true).open("/proc/self/mem")?;
-        let mut at = begin;
-        for word in words.split(|byte| *byte == 0) {
-            let before = word.strip_suffix(secret.as_bytes()).unwrap_or(word);
-            if before.is_empty() || before.ends_with(b"=") {
-                memory.write_all_at(
-                    &vec![b'*'; word.len() - before.len()],
-                    at + before.len() as u64,
-                )?;
-            }
-            at += word.len() as u64 + 1;
+        let shown = fs::read("/proc/self/cmdline")?;
+        let masked = crate::secrets::masked(&shown);
+        if masked == shown {
+            return Ok(());
         }
-        Ok(())
+        let stat = fs::read_to_string("/proc/self/stat")?;
+        let (begin, end) = words_at(&stat).ok_or(io::ErrorKind::NotFound)?;
+        if masked.len() as u64 > end - begin {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        OpenOptions::new().write(true).open("/proc/self/mem")?.write_all_at(&masked, begin)
     };
     if let Err(error) = hidden() {
         tracing::debug!("The command line stays as it is: {error}");

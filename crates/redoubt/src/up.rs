@@ -41,9 +41,6 @@ pub(crate) fn main(words: &[OsString]) -> i32 {
             return UNUSABLE_STATUS;
         }
     };
-    if let Some(password) = options.password.as_deref().filter(|password| !password.is_empty()) {
-        crate::title::hide(password);
-    }
     let result = if options.cluster {
         cluster::run(&options)
     } else if options.roll {
