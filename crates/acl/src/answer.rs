@@ -16,7 +16,7 @@ const BITS_MAX: u64 = 4096;
 pub fn user(reply: &mut Writer<'_>, user: Option<&User>) {
     let Some(user) = user else { return reply.null() };
     let (flags, passwords, selectors) = (user.flags(), user.passwords(), user.selector_rules());
-    reply.map(6);
+    reply.map(3 + selectors.first().map_or(0, Vec::len));
     reply.bulk("flags");
     reply.set(flags.len());
     for flag in flags {
@@ -30,9 +30,9 @@ pub fn user(reply: &mut Writer<'_>, user: Option<&User>) {
     for (at, rules) in selectors.iter().enumerate() {
         // The first are the user's own, the others stand in a list behind them.
         if at > 0 {
-            reply.map(3);
+            reply.map(rules.len());
         }
-        for (name, text) in ["commands", "keys", "channels"].iter().zip(rules) {
+        for (name, text) in rules {
             reply.bulk(name);
             reply.bulk(text);
         }

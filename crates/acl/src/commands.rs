@@ -54,7 +54,7 @@ impl Commands {
     }
 
     /// The name of the command that the one at a place is a subcommand of.
-    pub(crate) fn container(&self, at: usize) -> Option<&str> {
+    fn container(&self, at: usize) -> Option<&str> {
         self.name(at).split_once('|').map(|(container, _)| container)
     }
 

@@ -1,15 +1,15 @@
 //! Files of users: a line for each, `user name rules...`.
 //!
 //! A file counts whole or not at all: with one line that is wrong nothing of it does, and every such line is
-//! named. There are no comments, since ACL SAVE could not keep them. A password stands in a message only if
-//! it was written where a command belongs.
+//! named with its rule. Lines that start with `#` are comments, as in Redis 8.8; ACL SAVE does not retain them.
+//! Error messages omit the value of a password rule.
 
 use crate::rule::{RuleError, SetError, has_blanks, merged};
 use crate::user::User;
 use crate::users::{Rulebook, Users};
 use base::disk::Disk;
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read};
+use std::path::Path;
 use std::sync::Arc;
 
 /// Behind whatever was wrong.
@@ -39,14 +39,16 @@ pub fn read(
             line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect();
         let at = format!("{shown}:{number}");
         match words[..] {
-            [] => {}
+            [] | [[b'#', ..], ..] => {}
             [b"user", name, ..] if has_blanks(name) => {
                 let name = String::from_utf8_lossy(name);
                 errors.push(format!("'{at}: username '{name}' contains invalid characters. "));
             }
             [b"user", name, ..] if names.contains(&name) => {
                 let name = String::from_utf8_lossy(name);
-                errors.push(format!("WARNING: Duplicate user '{name}' found on line {number}. "));
+                errors.push(format!(
+                    "{at}: WARNING: Duplicate user '{name}' found on line {number}. "
+                ));
             }
             [b"user", name, ref rules @ ..] => {
                 names.push(name);
@@ -72,41 +74,25 @@ fn user(name: &[u8], rules: &[&[u8]], book: &Rulebook<'_>, at: &str) -> Result<U
     })?;
     let (mut user, mut errors, mut is_told) = (User::new(name, book), Vec::new(), false);
     for rule in rules {
-        match user.apply(&rule, book) {
-            Ok(()) => {}
-            Err(error @ RuleError::Unknown) => {
-                let rule = String::from_utf8_lossy(&rule);
-                errors.push(format!("{at}: Error in applying operation '{rule}': {error}. "));
-            }
-            // Whatever follows may be wrong only because this is.
-            Err(_) if is_told => {}
-            Err(error) => {
-                errors.push(format!("{at}: {error}. "));
-                is_told = true;
-            }
+        let Err(error) = user.apply(&rule, book) else { continue };
+        // Other errors after the first may be its consequences.
+        if error == RuleError::Unknown || !std::mem::replace(&mut is_told, true) {
+            let rule = redacted(&rule);
+            errors.push(format!("{at}: Error in applying operation '{rule}': {error}. "));
         }
     }
     if errors.is_empty() { Ok(user) } else { Err(errors.concat()) }
 }
 
-/// Writes `users` to the file at `path`, which is the old one or the new one, whole, at every moment.
-///
-/// # Errors
-/// Those of the system.
-pub fn write(disk: &dyn Disk, path: &Path, users: &Users) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".tmp-{}", std::process::id()));
-    let new = PathBuf::from(name);
-    let written = disk.create(&new).and_then(|mut file| {
-        file.write_all(&users.text())?;
-        file.sync()?;
-        drop(file);
-        disk.rename(&new, path)
-    });
-    if written.is_err() {
-        // It may not be there at all.
-        let _ = disk.remove(&new);
-    }
-    written?;
-    disk.sync_directory(path.parent().unwrap_or(Path::new("")))
+/// Formats a rule for an error message, without any password or hash in it.
+fn redacted(rule: &[u8]) -> String {
+    let word = |word: &[u8]| {
+        let signs = word.iter().take_while(|byte| **byte == b'(').count() + 1;
+        match word.split_at_checked(signs) {
+            Some((head @ [.., b'>' | b'<' | b'#' | b'!'], _)) => [head, b"..."].concat(),
+            _ => word.to_vec(),
+        }
+    };
+    let words: Vec<Vec<u8>> = rule.split(|byte| *byte == b' ').map(word).collect();
+    String::from_utf8_lossy(&words.join(&b' ')).into_owned()
 }

@@ -21,6 +21,8 @@ pub enum Refusal {
     Channel,
     /// A name in a certificate.
     Certificate,
+    /// A database.
+    Database,
 }
 
 impl Refusal {
@@ -32,6 +34,7 @@ impl Refusal {
             Refusal::Key => "key",
             Refusal::Channel => "channel",
             Refusal::Certificate => "tls-cert",
+            Refusal::Database => "database",
         }
     }
 }
@@ -115,6 +118,9 @@ pub struct Log {
 }
 
 impl Log {
+    /// The number of entries that ACL LOG returns without a count.
+    pub const COUNT_DEFAULT: usize = 10;
+
     /// Adds an entry, of which at most `max` stay.
     pub fn add(&mut self, mut entry: Entry, max: usize) {
         let known = self.entries.iter().take(COMPARED).position(|known| known.is_same(&entry));

@@ -1,5 +1,6 @@
 //! What somebody wants to do, and what stands in its way.
 
+use crate::databases::Database;
 use base::glob;
 
 /// What a command does to a key.
@@ -36,6 +37,8 @@ pub trait Demand<'a>: Copy {
     fn keys(self) -> impl Iterator<Item = (&'a [u8], Access)>;
     /// The channels among its words, in order; with `true` if it is a pattern of channels.
     fn channels(self) -> impl Iterator<Item = (&'a [u8], bool)>;
+    /// The databases that the request accesses.
+    fn databases(self) -> impl Iterator<Item = Database<'a>>;
 }
 
 /// What a user may not do.
@@ -47,6 +50,8 @@ pub enum Denial<'a> {
     Key(&'a [u8]),
     /// Use this channel.
     Channel(&'a [u8]),
+    /// Access a database, with the argument that names it, if there is one.
+    Database(Option<&'a [u8]>),
 }
 
 /// Bytes of a name that are compared at once.

@@ -35,6 +35,9 @@ pub enum RuleError {
     /// A first word is to be allowed for a subcommand.
     #[error("Allowing first-arg of a subcommand is not supported")]
     OfSubcommand,
+    /// A database ID in `db=` is negative or too large.
+    #[error("The provided database ID is out of range")]
+    DatabaseRange,
 }
 
 /// Why a user cannot be made or changed.

@@ -1,11 +1,13 @@
-//! A selector: a set of commands, keys and channels that go together.
+//! A selector: a set of commands, keys, channels and databases that go together.
 //!
 //! Every user has one of its own rules, and may have more in parentheses. What a request wants must be
 //! allowed by one of them as a whole.
 
 use crate::commands::{CommandSet, Commands, category};
+use crate::databases::Databases;
 use crate::permits::{Access, Demand, Denial, KeyPattern, KeyPatterns, Name, Pattern};
 use crate::rule::{RuleError, has_blanks};
+use crate::unimplemented;
 use crate::users::Rulebook;
 use std::collections::BTreeSet;
 
@@ -24,6 +26,7 @@ pub(crate) struct Selector {
     keys: Option<KeyPatterns>,
     /// `None` is all.
     channels: Option<Vec<Pattern>>,
+    pub(crate) databases: Databases,
 }
 
 impl Selector {
@@ -35,6 +38,7 @@ impl Selector {
             rules: Vec::new(),
             keys: Some(KeyPatterns::default()),
             channels: (!book.all_channels).then(Vec::new),
+            databases: Databases::All,
         }
     }
 
@@ -63,6 +67,8 @@ impl Selector {
             self.set_all(true, commands);
         } else if is("nocommands") || is("-@all") {
             self.set_all(false, commands);
+        } else if let Some(databases) = Databases::parse(rule) {
+            self.databases = databases?;
         } else {
             return match rule {
                 [b'~', pattern @ ..] => self.add_keys(pattern, Access::ALL),
@@ -76,12 +82,7 @@ impl Selector {
                     self.set_category(name, *sign == b'+', commands)
                 }
                 [b'+', name @ ..] => self.allow(name, commands),
-                [b'-', name @ ..] => {
-                    let at = commands.find(name).ok_or(RuleError::Unknown)?;
-                    self.set(at, false, commands);
-                    self.retain(false, commands.name(at));
-                    Ok(())
-                }
+                [b'-', name @ ..] => self.set_command(name, false, commands),
                 _ => Err(RuleError::Syntax),
             };
         }
@@ -124,41 +125,62 @@ impl Selector {
         }
     }
 
+    /// Applies `+name` or `-name` for a command or subcommand.
+    fn set_command(
+        &mut self,
+        name: &[u8],
+        allows: bool,
+        commands: &Commands,
+    ) -> Result<(), RuleError> {
+        if let Some(at) = commands.find(name) {
+            self.set(at, allows, commands);
+            self.retain(allows, commands.name(at));
+        } else {
+            self.retain(allows, &unimplemented::command(name).ok_or(RuleError::Unknown)?);
+        }
+        Ok(())
+    }
+
     fn set_category(
         &mut self,
         name: &[u8],
         allows: bool,
         commands: &Commands,
     ) -> Result<(), RuleError> {
-        let category = category(name).ok_or(RuleError::Unknown)?;
-        for at in commands.of_category(category) {
-            self.set(at, allows, commands);
-        }
-        self.retain(allows, &format!("@{}", category.name()));
+        let name = if let Some(category) = category(name) {
+            for at in commands.of_category(category) {
+                self.set(at, allows, commands);
+            }
+            category.name()
+        } else {
+            unimplemented::category(name).ok_or(RuleError::Unknown)?
+        };
+        self.retain(allows, &format!("@{name}"));
         Ok(())
     }
 
     /// `+command`, `+command|subcommand`, or `+command|word` of a command without subcommands.
     fn allow(&mut self, name: &[u8], commands: &Commands) -> Result<(), RuleError> {
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
-            let at = commands.find(name).ok_or(RuleError::Unknown)?;
-            self.set(at, true, commands);
-            self.retain(true, commands.name(at));
-            return Ok(());
+            return self.set_command(name, true, commands);
         };
         let (container, word) = (&name[..bar], &name[bar + 1..]);
-        let at = commands.find(container).ok_or(RuleError::Unknown)?;
-        if commands.container(at).is_some() {
+        let at = commands.find(container);
+        if at.is_none() && unimplemented::command(container).is_none() {
+            return Err(RuleError::Unknown);
+        }
+        if container.contains(&b'|') {
             return Err(RuleError::OfSubcommand);
         }
         let text = std::str::from_utf8(name).map_err(|_| RuleError::Syntax)?.to_ascii_lowercase();
         if word.is_empty() || has_blanks(word) {
             return Err(RuleError::Syntax);
         }
-        if commands.subcommands(at).is_empty() {
+        if let Some(at) = at {
+            if !commands.subcommands(at).is_empty() {
+                return self.set_command(name, true, commands);
+            }
             self.first_words.insert((at, word.to_ascii_lowercase().into()));
-        } else {
-            self.set(commands.find(name).ok_or(RuleError::Unknown)?, true, commands);
         }
         self.retain(true, &text);
         Ok(())
@@ -175,7 +197,10 @@ impl Selector {
 
     /// Whether it allows everything.
     pub(crate) fn is_free(&self, commands: &Commands) -> bool {
-        self.keys.is_none() && self.channels.is_none() && self.allowed.is_full(commands)
+        self.keys.is_none()
+            && self.channels.is_none()
+            && self.databases.is_all()
+            && self.allowed.is_full(commands)
     }
 
     /// Whether it allows what is wanted by its one key, as it is with nearly all requests. What is not allowed so may
@@ -183,11 +208,14 @@ impl Selector {
     #[inline]
     pub(crate) fn allows_at_once<'a>(&self, wanted: impl Demand<'a>) -> bool {
         let Some((key, access)) = wanted.sole_key() else { return false };
-        self.allowed.has(wanted.command()) && self.allows_key(Name::new(key), access)
+        self.databases.is_all()
+            && self.allowed.has(wanted.command())
+            && self.allows_key(Name::new(key), access)
     }
 
     /// Whether it allows what is wanted; if not, why, and the how many-th key or channel that was.
     pub(crate) fn check<'a>(&self, wanted: impl Demand<'a>) -> Result<(), (Denial<'a>, usize)> {
+        self.databases.check(wanted).map_err(|denial| (denial, 0))?;
         let at = wanted.command();
         if !self.allowed.has(at) && !wanted.is_for_everybody() {
             let is_that = |first: &[u8]| {
@@ -269,6 +297,7 @@ impl Selector {
         let mut rules = self.key_rules();
         rules.extend(reset);
         rules.extend(self.channel_rules());
+        rules.extend(self.databases.rule().map(String::into_bytes));
         rules.push(commands);
         rules
     }

@@ -1,6 +1,6 @@
 //! What rules let somebody do, against tables and against a plain model of them.
 
-use crate::{Access, Commands, Demand, Denial, Rulebook, Users, read, write};
+use crate::{Access, Commands, Database, Demand, Denial, Rulebook, Users, read};
 use base::disk::{Disk, memory::MemoryDisk};
 use base::random::Random;
 use spec::{CommandSpec, Flag, Group};
@@ -74,6 +74,18 @@ impl<'a> Demand<'a> for Line<'a> {
     fn channels(self) -> impl Iterator<Item = (&'a [u8], bool)> {
         self.words().filter(move |_| self.name() == "publish").map(|name| (name, name == b"p*"))
     }
+
+    /// Database 0 of 3 is selected.
+    fn databases(self) -> impl Iterator<Item = Database<'a>> {
+        let named =
+            |word| Database::Named(std::str::from_utf8(word).unwrap().parse().unwrap(), word);
+        match self.name() {
+            "select" => self.words().next().map(named),
+            "flushall" => Some(Database::All(3)),
+            _ => self.keys().next().map(|_| Database::Selected(0)),
+        }
+        .into_iter()
+    }
 }
 
 /// The user whom these rules make.
@@ -114,6 +126,14 @@ fn rules_allow_what_they_say() {
         ("(+get ~a) (+set ~b)", &["get a", "set b"], &["get b", "set a", "hget a"]),
         ("+@all ~* reset +get ~a", &["get a"], &["get b", "set a"]),
         ("+get (+set ~b) clearselectors ~b", &["get b"], &["set b"]),
+        ("+@all ~* &* db=0,2", &["get a", "select 2", "publish c"], &["select 1", "flushall"]),
+        ("+@all ~* &* db=0 db=1", &["select 1", "config|get"], &["get a", "select 0"]),
+        ("+@all db=0,1,2", &["flushall"], &["select 3"]),
+        ("+@all ~* &* resetdbs", &["publish c", "auth x"], &["get a", "select 0"]),
+        ("+@all ~* resetdbs ALLDBS", &["get a", "select 9", "flushall"], &[]),
+        ("+@all ~* db=1 (+get ~a db=0)", &["get a", "select 1"], &["get b", "set a", "select 0"]),
+        ("+@all ~* -vadd -@array -module|load", &["get a", "flushall"], &[]),
+        ("~* +vadd +@json +json.get", &[], &["get a", "flushall"]),
     ] {
         let (users, commands) = made(rules);
         let user = users.get(b"u").unwrap();
@@ -157,6 +177,16 @@ fn users_are_written_as_stock_writes_them() {
             "off sanitize-payload resetchannels -@all +select|0 -config",
         ),
         ("+get -hget +hget -get", "off sanitize-payload resetchannels -@all +hget -get"),
+        ("alldbs (alldbs)", "off sanitize-payload resetchannels -@all (resetchannels -@all)"),
+        (
+            "DB=3,01,+1,2 (resetdbs)",
+            "off sanitize-payload resetchannels db=1,2,3 -@all (resetchannels resetdbs -@all)",
+        ),
+        ("db=1 reset", "off sanitize-payload resetchannels -@all"),
+        (
+            "+@all -VADD -@Array -module|load +vsim|k -FT.DROPINDEX +vadd",
+            "off sanitize-payload resetchannels +@all -@array -module|load +vsim|k -ft.dropindex +vadd",
+        ),
     ] {
         let (users, _) = made(rules);
         let told = users.get(b"u").unwrap().rules();
@@ -189,6 +219,25 @@ fn wrong_rules_change_nothing_and_are_named() {
             &["+config|get|x"],
             "Error in ACL SETUSER modifier '+config|get|x': Allowing first-arg of a \
                               subcommand is not supported",
+        ),
+        (&["db="], "Error in ACL SETUSER modifier 'db=': Syntax error"),
+        (&["db=1,"], "Error in ACL SETUSER modifier 'db=1,': Syntax error"),
+        (&["db+=1"], "Error in ACL SETUSER modifier 'db+=1': Syntax error"),
+        (
+            &["db=-1"],
+            "Error in ACL SETUSER modifier 'db=-1': The provided database ID is out of range",
+        ),
+        (
+            &["db=2147483648"],
+            "Error in ACL SETUSER modifier 'db=2147483648': The provided database ID is out of range",
+        ),
+        (
+            &["-vad"],
+            "Error in ACL SETUSER modifier '-vad': Unknown command or category name in ACL",
+        ),
+        (
+            &["-config.set"],
+            "Error in ACL SETUSER modifier '-config.set': Unknown command or category name in ACL",
         ),
         (&["+debug|"], "Error in ACL SETUSER modifier '+debug|': Syntax error"),
         (&["%~"], "Error in ACL SETUSER modifier '%~': Syntax error"),
@@ -247,7 +296,7 @@ fn file(disk: &MemoryDisk, text: &[u8]) -> Result<String, String> {
     let book = Rulebook { commands: &commands, all_channels: false };
     disk.create(Path::new("users.acl")).unwrap().write_all(text).unwrap();
     let users = read(disk, Path::new("users.acl"), Users::new(&book, b"pw"), &book)?;
-    write(disk, Path::new("again.acl"), &users).unwrap();
+    disk.create(Path::new("again.acl")).unwrap().write_all(&users.text()).unwrap();
     let again = read(disk, Path::new("again.acl"), Users::new(&book, b""), &book)?;
     assert_eq!(again.text(), users.text());
     Ok(String::from_utf8_lossy(&users.text()).into_owned())
@@ -260,14 +309,16 @@ fn a_file_counts_whole_or_not_at_all() {
                    #30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4 ~* &* +@all\n";
     let alice = "user alice on nopass sanitize-payload ~a resetchannels -@all +get\n";
     let marked = b"\xef\xbb\xbfuser alice on nopass ~a +get\r\n\r\n".as_slice();
-    for text in [marked, b"\n  user   alice on\tnopass ~a  +get  "] {
+    let commented =
+        b"\xef\xbb\xbf# a\r\n\t#user bob on\r\nuser alice on nopass ~a +get\r\n#".as_slice();
+    for text in [marked, commented, b"\n  user   alice on\tnopass ~a  +get  "] {
         assert_eq!(file(&disk, text).unwrap(), format!("{alice}{default}"));
     }
     let end =
         "WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
     for (text, expected) in [
         (
-            "user a on\n# comment\n",
+            "# comment\n// comment\n",
             "users.acl:2 should start with user keyword followed by the username. ",
         ),
         ("user", "users.acl:1 should start with user keyword followed by the username. "),
@@ -276,8 +327,21 @@ fn a_file_counts_whole_or_not_at_all() {
             "users.acl:1: Error in applying operation '+foo': Unknown command or category name in ACL. \
           users.acl:2: Unmatched parenthesis in selector definition. ",
         ),
-        ("user a secret other", "users.acl:1: Syntax error. "),
-        ("user a\nuser a", "WARNING: Duplicate user 'a' found on line 2. "),
+        (
+            "user a secret other",
+            "users.acl:1: Error in applying operation 'secret': Syntax error. ",
+        ),
+        ("#\nuser a db=x", "users.acl:2: Error in applying operation 'db=x': Syntax error. "),
+        (
+            "user a (>pw +get <pw)",
+            "users.acl:1: Error in applying operation '(>... +get <...': Syntax error. ",
+        ),
+        (
+            "user a <pw",
+            "users.acl:1: Error in applying operation '<...': The password you are trying to remove from the \
+             user does not exist. ",
+        ),
+        ("user a\nuser a", "users.acl:2: WARNING: Duplicate user 'a' found on line 2. "),
         ("user a\0b on", "'users.acl:1: username 'a\0b' contains invalid characters. "),
     ] {
         assert_eq!(
@@ -393,4 +457,21 @@ fn rules_mean_what_a_plain_model_of_them_means() {
             assert_eq!(user.check(wanted), expected, "{rules:?}: {line}");
         }
     }
+}
+
+#[test]
+fn damaged_files_are_refused_or_survive_a_round_trip() {
+    let sample =
+        b"# c\nuser a on db=1,22 ~k +@all -vadd +json.get|x -@array (resetdbs +get) alldbs\n";
+    let (disk, mut random) = (MemoryDisk::default(), Random::from_seed(11));
+    let mut pick = |count: usize| usize::try_from(random.below(count as u64)).unwrap();
+    let mut loaded = 0;
+    for _ in 0..3_000 {
+        let mut text = sample.to_vec();
+        for _ in 0..=pick(3) {
+            text[pick(sample.len())] = sample[pick(sample.len())];
+        }
+        loaded += usize::from(file(&disk, &text).is_ok());
+    }
+    assert!(loaded > 0);
 }

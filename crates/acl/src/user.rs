@@ -133,8 +133,8 @@ impl User {
     /// Whether the user may do what is wanted.
     ///
     /// # Errors
-    /// What the user may not do: if no selector allows the command, that; else the last key or channel which none has
-    /// let pass.
+    /// What the user may not do: a database if every selector denies one; else the command if no selector allows it;
+    /// else the last key or channel that was denied.
     #[inline]
     pub fn check<'a>(&self, wanted: impl Demand<'a>) -> Result<(), Denial<'a>> {
         if self.is_free || self.own.allows_at_once(wanted) {
@@ -146,12 +146,13 @@ impl User {
     #[inline(never)]
     fn check_each<'a>(&self, wanted: impl Demand<'a>) -> Result<(), Denial<'a>> {
         let rank = |(denial, at): &(Denial<'_>, usize)| match denial {
-            Denial::Command => (0, *at),
-            Denial::Key(_) => (1, *at),
-            Denial::Channel(_) => (2, *at),
+            Denial::Database(_) => (0, *at),
+            Denial::Command => (1, *at),
+            Denial::Key(_) => (2, *at),
+            Denial::Channel(_) => (3, *at),
         };
-        let mut told = (Denial::Command, 0);
-        for selector in self.selectors() {
+        let Err(mut told) = self.own.check(wanted) else { return Ok(()) };
+        for selector in &self.more {
             match selector.check(wanted) {
                 Ok(()) => return Ok(()),
                 Err(denied) if rank(&denied) > rank(&told) => told = denied,
@@ -185,11 +186,18 @@ impl User {
         self.passwords.iter().map(hex).collect()
     }
 
-    /// The rules of commands, keys and channels of each of its selectors, those outside of parentheses first.
-    pub fn selector_rules(&self) -> Vec<[Vec<u8>; 3]> {
+    /// Returns the ACL GETUSER fields of each selector, the root selector first. Only a user with a database rule has
+    /// the field `databases`, so that other replies are the same as in Redis.
+    pub fn selector_rules(&self) -> Vec<Vec<(&'static str, Vec<u8>)>> {
+        let has_databases = self.selectors().any(|one| !one.databases.is_all());
         let rules = |one: &Selector| {
-            let commands = one.command_rules().into_bytes();
-            [commands, one.key_rules().join(&b' '), one.channel_rules().join(&b' ')]
+            let mut fields = vec![
+                ("commands", one.command_rules().into_bytes()),
+                ("keys", one.key_rules().join(&b' ')),
+                ("channels", one.channel_rules().join(&b' ')),
+            ];
+            fields.extend(has_databases.then(|| ("databases", one.databases.field().into_bytes())));
+            fields
         };
         self.selectors().map(rules).collect()
     }

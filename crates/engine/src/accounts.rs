@@ -5,6 +5,7 @@
 
 use crate::client::ClientInfo;
 use crate::client_line::describe;
+use crate::command::CommandTable;
 use crate::error::CommandError;
 use acl::{Commands, Context, Denial, Entry, Log, Refusal, Rulebook, User, Users};
 use base::disk::Disk;
@@ -26,14 +27,16 @@ pub struct Accounts {
     users: Mutex<Users>,
     log: Mutex<Log>,
     /// Refusals since the start, by [`Refusal`].
-    refused: [AtomicU64; 5],
+    refused: [AtomicU64; 6],
     /// What the configuration says of users. A file of users is read on top of it.
     lines: Mutex<Arc<[UserLine]>>,
 }
 
 impl Accounts {
-    /// `default` alone, with the password of the settings. `commands` are those of the table, in its order.
-    pub(crate) fn new(commands: Commands, settings: Arc<Settings>) -> Accounts {
+    /// `default` alone, with the password of the settings.
+    pub fn new(table: &CommandTable, settings: Arc<Settings>) -> Accounts {
+        let commands =
+            Commands::new(table.all().iter().map(|one| (&*one.full_name, &one.command.spec)));
         let book = Rulebook { commands: &commands, all_channels: false };
         let users = Users::new(&book, &settings.requirepass.get());
         Accounts {
@@ -41,7 +44,7 @@ impl Accounts {
             commands,
             users: Mutex::new(Rank::Users, users),
             log: Mutex::new(Rank::Leaf, Log::default()),
-            refused: [const { AtomicU64::new(0) }; 5],
+            refused: [const { AtomicU64::new(0) }; 6],
             lines: Mutex::new(Rank::Leaf, Arc::default()),
         }
     }
@@ -60,6 +63,14 @@ impl Accounts {
     /// The user of that name.
     pub fn user(&self, name: &[u8]) -> Option<Arc<User>> {
         self.users.lock().get(name).cloned()
+    }
+
+    /// Replaces the ACL file at `path` with the current users. The file retains its mode and owner.
+    ///
+    /// # Errors
+    /// Returns the error of the operating system.
+    pub fn save(&self, path: &Path) -> std::io::Result<()> {
+        conf::rewrite::file::replace(path, &self.users().text())
     }
 
     /// Puts other users in the place of those there are.
@@ -172,6 +183,9 @@ pub(crate) fn refusal(denial: Denial<'_>, command: &str) -> CommandError {
         Denial::Command => format!("run the '{command}' command"),
         Denial::Key(_) => "access one of the keys used as arguments".to_owned(),
         Denial::Channel(_) => "access one of the channels used as arguments".to_owned(),
+        Denial::Database(_) => {
+            return CommandError::text("NOPERM No permissions to access database");
+        }
     };
     CommandError::Text(format!("NOPERM this user has no permissions to {what}"))
 }

@@ -5,6 +5,7 @@
 
 use crate::args::{Args, Request};
 use crate::context::Context;
+use crate::database_use::DatabaseUse;
 use crate::error::CommandResult;
 use crate::gates::{self, GateSet};
 use crate::key_use::KeyUse;
@@ -63,6 +64,8 @@ pub struct Registered {
     pub gates: GateSet,
     /// What it does to which keys, for users who may not use all of them.
     pub key_uses: Vec<KeyUse>,
+    /// The databases that it accesses, for users who may not use all of them.
+    pub(crate) database_use: DatabaseUse,
     /// Words that name it: 1, or 2 for a subcommand.
     pub name_words: usize,
     /// Subcommands by lower-case name.
@@ -227,6 +230,7 @@ impl CommandTable {
             first_key: first_key(spec),
             gates: gates::concerned(spec),
             key_uses: KeyUse::of(spec),
+            database_use: DatabaseUse::of(&full_name, spec),
             full_name,
             name_words,
             subcommands,

@@ -213,7 +213,8 @@ fn ask_user(case: &Case<'_>, context: Context) -> Result<(), CommandError> {
     if session.info.login.is_free() || session.executing {
         return Ok(());
     }
-    let permitted = node.accounts.permit(session, command.wanted(*request), context);
+    let permitted =
+        node.accounts.permit(session, command.wanted(*request, node, session.next_db()), context);
     permitted.map_err(|denial| accounts::refusal(denial, &command.full_name))
 }
 

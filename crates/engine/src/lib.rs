@@ -19,6 +19,7 @@ pub mod commandlog;
 pub mod context;
 pub mod copies;
 pub mod cron;
+mod database_use;
 pub mod defrag;
 pub mod effects;
 mod ending;

@@ -95,7 +95,7 @@ pub struct Node {
     /// What lookups and changes of keys note.
     pub notes: Notes,
     /// Users.
-    pub accounts: Accounts,
+    pub accounts: Arc<Accounts>,
     /// Connections that wait for keys.
     pub waiters: Waiters,
     /// What commands leave alone for a while.
@@ -237,7 +237,7 @@ impl Node {
             clients: Clients::default(),
             loops: Loops::default(),
             notes: Notes::default(),
-            accounts: Accounts::new(rules_of(&table), Arc::clone(&settings)),
+            accounts: Arc::new(Accounts::new(&table, Arc::clone(&settings))),
             waiters: Waiters::default(),
             taken: Taken::default(),
             migrate_sockets: AtomicUsize::new(0),
@@ -502,9 +502,4 @@ impl Node {
             services.take_slices(slices);
         }
     }
-}
-
-/// The commands, as rules of users name them.
-fn rules_of(table: &CommandTable) -> acl::Commands {
-    acl::Commands::new(table.all().iter().map(|one| (&*one.full_name, &one.command.spec)))
 }

@@ -45,6 +45,8 @@ pub struct Queue {
     pub writes: bool,
     /// One of them runs a script.
     pub runs_script: bool,
+    /// The database that the last queued SELECT names.
+    pub(crate) selected_db: Option<u32>,
 }
 
 /// What a name or key costs besides its bytes, here and in the tables that point back here.
@@ -313,6 +315,12 @@ impl Session {
         let queued = self.queue.as_ref().map_or(0, |queue| queue.len_bytes);
         let watched = self.watched.as_ref().map_or(0, |watched| watched.len_bytes);
         queued + watched + self.subscriptions.len_bytes + self.prefixes_bytes
+    }
+
+    /// Returns the database in which the next command will run, taking a queued SELECT into account.
+    #[inline]
+    pub(crate) fn next_db(&self) -> u32 {
+        self.queue.as_ref().and_then(|queue| queue.selected_db).unwrap_or(self.db)
     }
 
     /// Asks its user; who is above all users may do what is asked for.

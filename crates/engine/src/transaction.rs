@@ -32,6 +32,7 @@ pub(crate) fn enqueue(
     queue.len_bytes += owned.len_bytes();
     queue.runs_script |= command.flags.has(Flag::RunsScript);
     queue.writes |= command.flags.has(Flag::Write) || command.flags.has(Flag::MayReplicate);
+    queue.selected_db = command.database_use.selects(request).or(queue.selected_db);
     queue.requests.push(owned);
     let len = u32::try_from(queue.requests.len()).unwrap_or(u32::MAX - 1);
     session.info.queued.store(len, Ordering::Relaxed);

@@ -48,7 +48,7 @@ fn end_waits(node: &Node, clients: &BTreeSet<u64>) {
             continue;
         }
         let command = node.table.at(waiting.command);
-        let wanted = command.wanted(waiting.request.request());
+        let wanted = command.wanted(waiting.request.request(), node, waiting.db);
         let checked = waiting.client.login.ask(|user| user.check(wanted));
         let Err(denial) = checked else { continue };
         if !waiting.claim() {

@@ -7,8 +7,9 @@ use crate::args::Request;
 use crate::client::ClientInfo;
 use crate::command::Registered;
 use crate::key_use::KeyUse;
+use crate::node::Node;
 use crate::session::Session;
-use acl::{Access, Context, Demand, Denial, Entry, Refusal};
+use acl::{Access, Context, Database, Demand, Denial, Entry, Refusal};
 use spec::{Channels, Flag, Positions};
 use std::slice;
 use std::sync::atomic::Ordering;
@@ -20,6 +21,10 @@ pub struct Wanted<'a> {
     pub(crate) command: &'a Registered,
     /// Its words.
     pub(crate) request: Request<'a>,
+    /// The database that is selected when the request runs.
+    db: u32,
+    /// The node, for its number of databases.
+    node: &'a Node,
 }
 
 impl Wanted<'_> {
@@ -29,16 +34,19 @@ impl Wanted<'_> {
             Denial::Command => (Refusal::Command, self.command.full_name.as_bytes()),
             Denial::Key(key) => (Refusal::Key, key),
             Denial::Channel(channel) => (Refusal::Channel, channel),
+            Denial::Database(argument) => {
+                (Refusal::Database, argument.unwrap_or(self.command.full_name.as_bytes()))
+            }
         };
         Entry::new(refusal, at, object, &client.login.name())
     }
 }
 
 impl Registered {
-    /// What `request`, which names this command, wants of its user.
+    /// What `request`, which names this command, requires of its user in database `db`.
     #[inline]
-    pub fn wanted<'a>(&'a self, request: Request<'a>) -> Wanted<'a> {
-        Wanted { command: self, request }
+    pub fn wanted<'a>(&'a self, request: Request<'a>, node: &'a Node, db: u32) -> Wanted<'a> {
+        Wanted { command: self, request, db, node }
     }
 }
 
@@ -112,6 +120,10 @@ impl<'a> Demand<'a> for Wanted<'a> {
         let (channels, request) = (self.command.command.spec.channels, self.request);
         let are_patterns = channels == Channels::Patterns;
         (1..=channels.count(request.len())).map(move |at| (request.word(at), are_patterns))
+    }
+
+    fn databases(self) -> impl Iterator<Item = Database<'a>> {
+        self.command.database_use.databases(self.request, self.db, self.node.databases())
     }
 }
 

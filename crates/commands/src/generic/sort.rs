@@ -303,7 +303,7 @@ fn stays_in_slot(pattern: &[u8], key: &[u8]) -> bool {
 
 fn sort(cx: &mut Context<'_>, args: &mut Args<'_>, stores: bool) -> CommandResult {
     let login = &cx.session.info.login;
-    let may_read = login.may_read_all_keys(cx.command.wanted(args.request()));
+    let may_read = login.may_read_all_keys(cx.command.wanted(args.request(), cx.node, cx.keys.db));
     let (node, session) = (cx.node, &*cx.session);
     let key = args.key()?;
     // Why keys may not be read that only the elements tell.

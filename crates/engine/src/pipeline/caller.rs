@@ -165,7 +165,7 @@ impl Caller<'_, '_> {
         if session.info.login.is_free() {
             return Ok(());
         }
-        let wanted = command.wanted(request);
+        let wanted = command.wanted(request, self.call.worker.node, session.db);
         let Err(denial) = session.ask_user(|user| user.check(wanted)) else { return Ok(()) };
         self.refused.push(wanted.refused(denial, Context::Lua, &session.info));
         if self.call.program.is_some() {
@@ -175,6 +175,10 @@ impl Caller<'_, '_> {
             Denial::Command => "run this command or subcommand",
             Denial::Key(_) => "access at least one of the keys mentioned in the command arguments",
             Denial::Channel(_) => "publish to the channel mentioned in the command",
+            Denial::Database(_) => {
+                let text = "ERR ACL failure in script: No permissions to access database";
+                return Err(CommandError::text(text));
+            }
         };
         Err(CommandError::Text(format!("ERR The user executing the script can't {what}")))
     }
@@ -257,7 +261,13 @@ impl Host for Caller<'_, '_> {
         let request = Request::new(words.bytes, words.ranges);
         let command = self.call.worker.node.table.resolve(request)?;
         let session = &self.call.session;
-        Some(session.ask_user(|user| user.check(command.wanted(request))).is_ok())
+        Some(
+            session
+                .ask_user(|user| {
+                    user.check(command.wanted(request, self.call.worker.node, session.db))
+                })
+                .is_ok(),
+        )
     }
 
     fn log(&mut self, level: Level, text: &[u8]) {

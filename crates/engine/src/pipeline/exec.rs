@@ -196,13 +196,17 @@ impl Call<'_, '_> {
         if self.session.info.login.is_free() {
             return true;
         }
-        let (accounts, wanted) = (&self.worker.node.accounts, command.wanted(request));
+        let (accounts, wanted) = (
+            &self.worker.node.accounts,
+            command.wanted(request, self.worker.node, self.session.db),
+        );
         let permitted = accounts.permit(self.session, wanted, Context::Multi);
         let Err(denial) = permitted else { return true };
         let reason = match denial {
             Denial::Command => "no permission to execute the command or subcommand",
             Denial::Key(_) => "no permission to touch the specified keys",
             Denial::Channel(_) => "no permission to access one of the channels used as arguments",
+            Denial::Database(_) => "no permission to access the database",
         };
         let text = format!(
             "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC \

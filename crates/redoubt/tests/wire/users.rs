@@ -84,7 +84,13 @@ fn a_start_with_wrong_users_ends_and_names_them() {
         ),
         ("user a on\nuser a off", "", "Duplicate user found. A user can only be defined once"),
         ("user a on (+get", "", "Unmatched parenthesis in acl selector starting at '(+get'."),
-        ("aclfile users.acl", "user a\n# b", "users.acl:2 should start with user keyword"),
+        ("aclfile users.acl", "user a\nb", "users.acl:2 should start with user keyword"),
+        (
+            "aclfile users.acl",
+            "# a\nuser a alldb",
+            "users.acl:2: Error in applying operation 'alldb'",
+        ),
+        ("user a on db=one", "", "Error in user declaration 'db=one': Syntax error"),
         ("aclfile absent.acl", "", "opening file 'absent.acl': No such file or directory"),
     ] {
         let Err(said) = start(&[("users.conf", conf), ("users.acl", file)], &[]) else {

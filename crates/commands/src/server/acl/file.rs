@@ -53,8 +53,12 @@ fn load(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 fn save(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     let path = path(cx)?;
-    if let Err(error) = acl::write(&*cx.node.disk, &path, &cx.node.accounts.users()) {
-        tracing::warn!("Writing ACL file for ACL SAVE: {}", base::reason(&error));
+    if let Err(error) = cx.node.accounts.save(&path) {
+        tracing::warn!(
+            "Writing ACL file for ACL SAVE: {}: {}",
+            path.display(),
+            base::reason(&error)
+        );
         return Err(CommandError::text(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more \
              information",

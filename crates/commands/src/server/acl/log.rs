@@ -5,9 +5,6 @@ use crate::help;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, ReplyShape};
 
-/// Entries that are answered if no number is asked for.
-const COUNT_DEFAULT: usize = 10;
-
 pub(super) const LOG: Command = Command {
     spec: CommandSpec {
         name: "log",
@@ -28,7 +25,7 @@ pub(super) const LOG: Command = Command {
 
 fn log(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let count = match args.next() {
-        None => COUNT_DEFAULT,
+        None => acl::Log::COUNT_DEFAULT,
         Some(_) if args.left() > 0 => return Err(help::wrong_words(args)),
         Some(word) if word.eq_ignore_ascii_case(b"reset") => {
             cx.node.accounts.with_log(acl::Log::reset);

@@ -1,5 +1,6 @@
 //! Tests of ACL; texts are those of Redis 7.0.15, entries and flags those of 7.2 and up.
 
+mod databases;
 mod keys;
 
 use crate::harness::Server;
@@ -342,7 +343,7 @@ fn users_may_run_the_commands_that_stock_lets_them_run() {
             let owned = OwnedRequest::from_words(
                 words(command, found.arity, "1").iter().map(String::as_bytes),
             );
-            let wanted = found.wanted(owned.request());
+            let wanted = found.wanted(owned.request(), server.node(), 0);
             let may = user.check(wanted) != Err(acl::Denial::Command);
             if may != allowed_to_user.contains(command) {
                 wrong.push(format!("{name} {command}: {may}"));

@@ -56,7 +56,7 @@ fn dry_run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !command.fits(request.len()) {
         return Err(CommandError::Arity(command.full_name.clone()));
     }
-    let what = match user.check(command.wanted(request)) {
+    let what = match user.check(command.wanted(request, cx.node, cx.session.db)) {
         Ok(()) => {
             cx.reply.ok();
             return Ok(());
@@ -64,6 +64,9 @@ fn dry_run(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Err(Denial::Command) => format!("run the '{}' command", command.full_name),
         Err(Denial::Key(key)) => format!("access the '{}' key", text(key)),
         Err(Denial::Channel(channel)) => format!("access the '{}' channel", text(channel)),
+        Err(Denial::Database(argument)) => {
+            format!("access database {}", text(argument.unwrap_or(request.word(0))))
+        }
     };
     cx.reply.bulk(format!("This user has no permissions to {what}"));
     Ok(())

@@ -101,6 +101,7 @@ pub(super) const FIELDS: &[Field] = &[
     Later("acl_access_denied_key", |facts| refused(facts, Refusal::Key)),
     Later("acl_access_denied_channel", |facts| refused(facts, Refusal::Channel)),
     Later("acl_access_denied_tls_cert", |facts| refused(facts, Refusal::Certificate)),
+    Later("acl_access_denied_db", |facts| refused(facts, Refusal::Database)),
     When("cluster_incompatible_ops", |facts| {
         let percent = facts.node.stats.cluster_incompatible_percent.load(Ordering::Relaxed);
         facts.node.examines_for_cluster().then(|| (percent / 100).to_string())

@@ -49,7 +49,7 @@ fn commands_look_for_no_key_that_nobody_was_asked_about() {
             }
             let owned = OwnedRequest::from_words(words.iter().map(String::as_bytes));
             let Some(found) = server.node().table.resolve(owned.request()) else { continue };
-            let wanted = found.wanted(owned.request());
+            let wanted = found.wanted(owned.request(), server.node(), 0);
             let asked: Vec<(&[u8], acl::Access)> = wanted.keys().collect();
             let bytes: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
             let mut outcome = Outcome::Done;

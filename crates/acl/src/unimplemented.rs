@@ -1,0 +1,36 @@
+//! Commands and categories that Redis or Valkey have and Redoubt does not implement.
+//!
+//! A rule that names one has no effect, but is retained and written back, so that an ACL file can move between the
+//! servers. Any other unknown name is an error: `-flushal` must not leave FLUSHALL allowed without notice.
+//!
+//! Source: COMMAND LIST and ACL CAT of Redis 7.0.15, Redis 8.8 and Valkey 9.1; the `saved-acl-files` interop case compares
+//! them with these tables. Module names are those of the modules that ship with Redis 8 and the Valkey bundle.
+
+/// Commands and subcommands, separated by white space.
+const COMMANDS: &str = "\
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
+    arring arscan arseek arset client|import-source cluster|flushslot cluster|syncslots clusterscan increx \
+    module|load module|loadex module|unload trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks \
+    vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
+
+/// Modules name their commands `PREFIX.NAME`, and the names vary with the module's version.
+const MODULE_PREFIXES: [&str; 11] =
+    ["_ft", "bf", "cf", "cms", "ft", "json", "search", "tdigest", "timeseries", "topk", "ts"];
+
+const CATEGORIES: [&str; 9] =
+    ["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
+
+/// Returns `name` in lower case if it is an unimplemented command or subcommand.
+pub(crate) fn command(name: &[u8]) -> Option<String> {
+    let name = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.|".contains(&byte);
+    let is_of_module = name.split_once('.').is_some_and(|(prefix, rest)| {
+        MODULE_PREFIXES.contains(&prefix) && !rest.is_empty() && rest.bytes().all(is_plain)
+    });
+    (is_of_module || COMMANDS.split_whitespace().any(|known| known == name)).then_some(name)
+}
+
+/// Returns `name` in lower case if it is a category without implemented commands.
+pub(crate) fn category(name: &[u8]) -> Option<&'static str> {
+    CATEGORIES.into_iter().find(|known| known.as_bytes().eq_ignore_ascii_case(name))
+}
