@@ -1,6 +1,6 @@
 //! The driver of the sentinel machine: one thread that owns its listener, its links and its file.
 //!
-//! Embedded beside a server or alone, it is the same thread: it takes no lock of the engine, probes
+//! Embedded beside a server or alone, it is the same thread: it takes no keyspace lock, probes
 //! its own server over TCP like any other instance, and remembers what it learned in a file of its
 //! own. Embedded, that file is `sentinel-PORT.conf` in the data directory and goes before the `sentinel`
 //! lines of redis.conf, which has another writer, except for what was changed there since; alone, it is
@@ -16,6 +16,7 @@ mod driver;
 mod encode;
 mod facts;
 mod scripts;
+mod server_users;
 mod session;
 mod state;
 #[cfg(test)]
@@ -33,6 +34,7 @@ use engine::vigil::Vigil;
 use net::Listener;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fs::{Access, access};
+pub(crate) use server_users::ServerUsers;
 use state::StateFile;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -84,7 +86,7 @@ pub(crate) struct Options {
     pub(crate) users: UserConfig,
     /// The field of a client's certificate that names its user.
     pub(crate) users_by: TlsClientUser,
-    /// Refuse clients from elsewhere while there is no password.
+    /// Refuse clients from elsewhere while there is no password. An embedded sentinel uses its server's setting instead.
     pub(crate) protected_mode: bool,
     /// Clients served at once, if each of the sentinel's own links has a descriptor besides.
     pub(crate) clients_max: usize,
@@ -115,7 +117,10 @@ impl Options {
 
     /// True if a client at `ip` is turned away by protected mode.
     pub(crate) fn refuses(&self, ip: IpAddr) -> bool {
-        self.protected_mode && self.users.is_open() && !ip.to_canonical().is_loopback()
+        let server = self.users.server.as_ref();
+        server.map_or(self.protected_mode, ServerUsers::is_loopback_only)
+            && self.users.is_open()
+            && !ip.to_canonical().is_loopback()
     }
 
     /// A sentinel alone: its state is written to the configuration file at `path`.

@@ -46,6 +46,10 @@ pub(crate) enum Purpose {
     AskDown,
     HandOver,
     WhoIsPrimary,
+    /// Reads the own vote of a sentinel that has requested a vote without authenticating.
+    VerifyCandidate,
+    /// AUTH with a sentinel that has rejected a hello message.
+    Login,
     /// AUTH, CLIENT, MULTI, SLAVEOF ...: the effect is observed by INFO instead.
     Ignored,
 }

@@ -30,6 +30,7 @@ mod setting;
 mod settings;
 pub mod start;
 mod switch;
+mod unverified;
 mod vote;
 mod waking;
 

@@ -135,6 +135,29 @@ impl Sentinel {
             let Some(group) = self.groups.get(&instance.group) else { return };
             (group.settings.auth_user.clone(), group.settings.auth_pass.clone())
         };
+        self.send_auth(id, is_command, Purpose::Ignored, (user, password));
+    }
+
+    /// Authenticates with a sentinel that requires it. An embedded sentinel accepts the users of its server, and so
+    /// the credentials of the group.
+    fn authenticate_on_request(&mut self, id: InstanceId) {
+        let instance = self.at(id);
+        if let Some(group) = self.groups.get(&instance.group)
+            && instance.is_sentinel()
+            && !instance.command.pending.contains(&Purpose::Login)
+        {
+            let credentials = (group.settings.auth_user.clone(), group.settings.auth_pass.clone());
+            self.send_auth(id, true, Purpose::Login, credentials);
+        }
+    }
+
+    fn send_auth(
+        &mut self,
+        id: InstanceId,
+        is_command: bool,
+        why: Purpose,
+        (user, password): (Vec<u8>, Vec<u8>),
+    ) {
         if password.is_empty() {
             return;
         }
@@ -143,7 +166,7 @@ impl Sentinel {
             command.push(user);
         }
         command.push(password);
-        self.send_on(id, is_command, Purpose::Ignored, command);
+        self.send_on(id, is_command, why, command);
     }
 
     /// A reply came on one of the links.
@@ -173,9 +196,18 @@ impl Sentinel {
             Some(Purpose::AskDown) => self.down_answer_arrived(id, reply, now),
             Some(Purpose::HandOver) => self.hand_over_answered(id, reply, now),
             Some(Purpose::WhoIsPrimary) => self.primary_told(id, reply, now),
-            Some(Purpose::Publish) => {
+            Some(Purpose::VerifyCandidate) => self.candidate_answered(id, reply, now),
+            Some(Purpose::Publish) => match reply {
+                Reply::Error(text) if text.starts_with("NOAUTH") => {
+                    self.authenticate_on_request(id);
+                }
+                Reply::Error(_) => {}
+                _ => self.at_mut(id).last_publish = Some(now),
+            },
+            Some(Purpose::Login) => {
                 if !matches!(reply, Reply::Error(_)) {
-                    self.at_mut(id).last_publish = Some(now);
+                    // The next tick repeats the rejected hello message.
+                    self.at_mut(id).last_publish = None;
                 }
             }
             Some(Purpose::Ignored) => {}

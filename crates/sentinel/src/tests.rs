@@ -7,6 +7,7 @@ mod names;
 pub(crate) mod net;
 mod returns;
 mod scripts;
+mod unverified;
 
 use crate::Handover;
 use crate::instance::Purpose;

@@ -37,7 +37,7 @@ macro_rules! network_settings {
             Row::number("max-new-connections-per-cycle", 10, 1, 1000);
         /// The port on which this server is its own sentinel; 0 switches the sentinel off.
         sentinel_port: Number = Row::number("sentinel-port", 0, 0, 65535).immutable().hidden();
-        /// The password that clients of this server's own sentinel must give.
+        /// The password for every command of the embedded sentinel. If empty, discovery is open and changes require a user of the server.
         sentinel_requirepass: Text =
             Row::text("sentinel-requirepass", "").sensitive().immutable().hidden();
     } } };

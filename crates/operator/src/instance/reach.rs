@@ -66,9 +66,18 @@ impl Reach {
         }
     }
 
-    /// A connection to the sentinel at `host`, which asks for no password.
+    /// A connection to the sentinel at `host`. An embedded sentinel requires its server's password for changes; if it
+    /// accepts none of the known ones, the connection still serves discovery.
     pub(super) fn sentinel(&self, host: &str, patience: Duration) -> Option<Client> {
-        self.connect(&HostPort::new(host, SENTINEL_PORT), "", patience).ok()
+        let mut client = self.connect(&HostPort::new(host, SENTINEL_PORT), "", patience).ok()?;
+        for password in self.passwords.iter().filter(|password| !password.is_empty()) {
+            match client.log_in(None, password) {
+                Ok(()) => break,
+                Err(ClientError::Refused(_)) => {}
+                Err(_) => return None,
+            }
+        }
+        Some(client)
     }
 
     /// The way to servers that take `password`: those of this group, or of another that is encrypted as this one is.

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 pub(super) const QUERY_BYTES_MAX: usize = 1024 * 1024;
 /// Unsent bytes at which a client that does not read is closed.
 pub(super) const OUTPUT_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The limit on unsent replies, on a request and on subscribed names for an unauthenticated client, in bytes.
+pub(super) const UNAUTHENTICATED_BYTES_MAX: usize = 64 * 1024;
 /// Channels and patterns of one client.
 pub(super) const SUBSCRIPTIONS_MAX: usize = 10_000;
 
@@ -36,6 +38,8 @@ pub(super) struct Session {
     pub(super) authenticated: bool,
     /// The name of its user.
     pub(super) user: Vec<u8>,
+    /// The user of the embedding server that the client has authenticated as.
+    pub(super) server_user: Option<Vec<u8>>,
     pub(super) channels: BTreeSet<Vec<u8>>,
     pub(super) patterns: BTreeSet<Vec<u8>>,
     pub(super) created_ms: u64,
@@ -46,6 +50,11 @@ pub(super) struct Session {
 }
 
 impl Session {
+    /// Returns the user name that ACL WHOAMI and CLIENT LIST report.
+    pub(super) fn user_name(&self) -> &[u8] {
+        self.server_user.as_ref().unwrap_or(&self.user)
+    }
+
     pub(super) fn is_subscribed(&self) -> bool {
         !self.channels.is_empty() || !self.patterns.is_empty()
     }
@@ -77,7 +86,7 @@ impl Session {
             self.channels.len(),
             self.patterns.len(),
             self.last_command,
-            text(&self.user),
+            text(self.user_name()),
             text(&self.library),
             text(&self.library_version),
         )

@@ -9,6 +9,7 @@ mod listing;
 mod subscriptions;
 
 use super::client::Session;
+use super::server_users::is_vote;
 use super::users::Accounts;
 use resp::{Protocol, Writer};
 use std::borrow::Cow;
@@ -16,6 +17,8 @@ use std::borrow::Cow;
 /// Arguments of an unknown command that are quoted back, and bytes of each.
 const QUOTED_ARGUMENTS_MAX: usize = 8;
 const QUOTED_BYTES_MAX: usize = 128;
+/// The length of a vote request, including the command and subcommand.
+const VOTE_WORDS: usize = 6;
 
 /// What the driver has to do after [`run`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub(super) enum Verdict {
     Done,
     /// Ask the machine.
     Machine,
+    /// Pass a vote request from an untrusted client to the machine.
+    UnverifiedVote,
     /// Answer with every client's line.
     List,
     /// Close clients.
@@ -54,7 +59,7 @@ impl Target {
         self.id.is_none_or(|id| session.id == id)
             && self.address.as_ref().is_none_or(|address| session.address == *address)
             && self.local.as_ref().is_none_or(|local| session.local == *local)
-            && self.user.as_ref().is_none_or(|user| session.user == *user)
+            && self.user.as_ref().is_none_or(|user| session.user_name() == user)
             && self.is_subscribed.is_none_or(|wanted| session.is_subscribed() == wanted)
     }
 }
@@ -166,6 +171,14 @@ pub(super) fn run(
              RESET are allowed in this context"
         ));
         return Verdict::Done;
+    }
+    match accounts.permit_by_server(session, words) {
+        Ok(()) => {}
+        Err(_) if is_vote(words) && words.len() == VOTE_WORDS => return Verdict::UnverifiedVote,
+        Err(text) => {
+            out.error(text);
+            return Verdict::Done;
+        }
     }
     (command.run)(&mut Request { session, out, name, args, accounts })
 }

@@ -1,9 +1,11 @@
 //! The users of a sentinel, as `user` lines and the file of users define them, and the subcommands of ACL.
 
 use super::client::Session;
+use super::server_users::{ServerUsers, is_discovery, is_vote};
 use super::session::{Verdict, served};
 use acl::{
-    Access, Commands, Context, Demand, Denial, Entry, Log, Refusal, Rulebook, Users, answer,
+    Access, Commands, Context, Database, Demand, Denial, Entry, Log, Refusal, Rulebook, User,
+    Users, answer,
 };
 use base::clock;
 use base::disk::SystemDisk;
@@ -26,6 +28,8 @@ pub(crate) struct UserConfig {
     pub(crate) lines: Vec<UserLine>,
     /// The file of users; empty for none.
     pub(crate) file: String,
+    /// The users of the embedding server, which apply while the sentinel has no password of its own.
+    pub(crate) server: Option<ServerUsers>,
 }
 
 impl UserConfig {
@@ -108,30 +112,74 @@ impl Accounts {
     /// Whether a password alone is nobody's.
     pub(super) fn needs_no_password(&self) -> bool {
         self.users.default_user().needs_no_password()
+            && self.server().is_none_or(ServerUsers::needs_no_password)
     }
 
-    /// Whether a user comes in with a password; who does not is remembered.
-    pub(super) fn lets_in(
+    /// Returns the users of the embedding server, if they apply.
+    fn server(&self) -> Option<&ServerUsers> {
+        self.config.server.as_ref().filter(|_| self.is_open())
+    }
+
+    /// Returns the users of the embedding server, if they apply to this session.
+    fn server_of(&self, session: &Session) -> Option<&ServerUsers> {
+        self.server().filter(|_| session.user == acl::DEFAULT)
+    }
+
+    /// Gives a session the user of a new connection.
+    pub(super) fn admit(&self, session: &mut Session) {
+        session.user = acl::DEFAULT.to_vec();
+        session.authenticated = self.is_open();
+        session.server_user =
+            self.server().filter(|server| server.is_open()).map(|_| acl::DEFAULT.to_vec());
+    }
+
+    /// Whether the client has authenticated, or needs no password for any command.
+    pub(super) fn is_authenticated(&self, session: &Session) -> bool {
+        match self.server_of(session) {
+            Some(server) => session.server_user.is_some() || server.is_open(),
+            None => session.authenticated || self.is_open(),
+        }
+    }
+
+    /// Authenticates a session, or logs the failure and returns false.
+    pub(super) fn log_in(
         &mut self,
-        session: &Session,
+        session: &mut Session,
         object: &str,
         user: &[u8],
         given: &[u8],
     ) -> bool {
-        let lets_in = self.users.get(user).is_some_and(|user| user.lets_in(given));
-        if !lets_in {
+        let found = self.log_in_if(session, user, |user| user.lets_in(given));
+        if !found {
             self.note(session, Refusal::Auth, object.as_bytes(), user);
         }
-        lets_in
+        found
+    }
+
+    /// Authenticates a session as the user `name` of the sentinel or of its server, if `accepts` returns true for it.
+    fn log_in_if(
+        &self,
+        session: &mut Session,
+        name: &[u8],
+        accepts: impl Fn(&User) -> bool,
+    ) -> bool {
+        let own = self.users.get(name);
+        let server = self.server().filter(|_| name == acl::DEFAULT || own.is_none());
+        let user = server.map_or_else(|| own.cloned(), |server| server.user(Some(name)));
+        if !user.is_some_and(|user| accepts(&user)) {
+            return false;
+        }
+        session.user = if server.is_some() { acl::DEFAULT } else { name }.to_vec();
+        session.server_user = server.map(|_| name.to_vec());
+        session.authenticated = true;
+        true
     }
 
     /// Makes a new session that of the user whom its client's certificate names, by the first of `names` that can be.
     /// If there is none it stays `default`, and the last name is remembered.
     pub(super) fn recognise(&mut self, session: &mut Session, names: &[Vec<u8>]) {
-        if let Some(user) = self.users.first_on(names) {
-            session.user = user.name().to_vec();
-            session.authenticated = true;
-        } else if let Some(last) = names.last() {
+        let found = names.iter().any(|name| self.log_in_if(session, name, User::is_on));
+        if !found && let Some(last) = names.last() {
             self.note(session, Refusal::Certificate, b"", last);
         }
     }
@@ -164,6 +212,31 @@ impl Accounts {
         Err(format!("NOPERM this user has no permissions to {what}"))
     }
 
+    /// Checks a request against the users of the embedding server, if they apply.
+    ///
+    /// # Errors
+    /// Returns the error reply.
+    pub(super) fn permit_by_server(
+        &mut self,
+        session: &Session,
+        args: &[Vec<u8>],
+    ) -> Result<(), String> {
+        let Some(server) = self.server_of(session) else { return Ok(()) };
+        if is_discovery(args) {
+            return Ok(());
+        }
+        match server.user(session.server_user.as_deref()) {
+            Some(user) if server.permits(&user, args) => Ok(()),
+            // NOAUTH makes another sentinel authenticate, also if `default` needs no password but is restricted.
+            Some(user) if (user.name() != acl::DEFAULT || !user.is_open()) && !is_vote(args) => {
+                let name = self.commands.name(Asked::new(&self.commands, args).at).to_owned();
+                self.note(session, Refusal::Command, name.as_bytes(), user.name());
+                Err(format!("NOPERM this user has no permissions to run the '{name}' command"))
+            }
+            _ => Err("NOAUTH Authentication required.".to_owned()),
+        }
+    }
+
     /// Whether a session keeps what it stands on: its user, and the right to listen to what it listens to.
     pub(super) fn keeps(&self, session: &Session) -> bool {
         self.users.get(&session.user).is_some_and(|user| {
@@ -185,7 +258,7 @@ impl Accounts {
             (b"setuser" | b"deluser", [_, ..]) | (b"load", []) => {
                 return self.change(&subcommand, writer, &words);
             }
-            (b"whoami", []) => writer.bulk(&session.user),
+            (b"whoami", []) => writer.bulk(session.user_name()),
             (b"list", []) => answer::lines(writer, &self.users),
             (b"users", []) => answer::names(writer, &self.users),
             (b"getuser", [name]) => {
@@ -195,11 +268,15 @@ impl Accounts {
                 Ok(password) => writer.bulk(password),
                 Err(text) => writer.error(format!("ERR {text}")),
             },
-            (b"log", []) => answer::entries(writer, self.log.entries(), clock::unix()),
+            (b"log", []) => self.show_log(writer, Log::COUNT_DEFAULT),
             (b"log", [word]) if word.eq_ignore_ascii_case(b"reset") => {
                 self.log.reset();
                 writer.ok();
             }
+            (b"log", [word]) => match String::from_utf8_lossy(word).parse::<i64>() {
+                Ok(count) => self.show_log(writer, usize::try_from(count).unwrap_or(0)),
+                Err(_) => writer.error("ERR value is not an integer or out of range"),
+            },
             (b"save", []) => match self.save() {
                 Ok(()) => writer.ok(),
                 Err(text) => writer.error(format!("ERR {text}")),
@@ -214,11 +291,15 @@ impl Accounts {
         Verdict::Done
     }
 
+    fn show_log(&self, writer: &mut Writer<'_>, count: usize) {
+        answer::entries(writer, self.log.entries().take(count), clock::unix());
+    }
+
     fn save(&self) -> Result<(), String> {
         if self.config.file.is_empty() {
             return Err(NO_FILE.to_owned());
         }
-        acl::write(&SystemDisk, Path::new(&self.config.file), &self.users)
+        conf::rewrite::file::replace(Path::new(&self.config.file), &self.users.text())
             .map_err(|error| format!("cannot save the users: {}", base::reason(&error)))
     }
 
@@ -255,13 +336,13 @@ impl Accounts {
 
 /// A request, as rules look at it. A sentinel has no keys.
 #[derive(Clone, Copy)]
-struct Asked<'a> {
+pub(super) struct Asked<'a> {
     at: usize,
     args: &'a [Vec<u8>],
 }
 
 impl<'a> Asked<'a> {
-    fn new(commands: &Commands, args: &'a [Vec<u8>]) -> Asked<'a> {
+    pub(super) fn new(commands: &Commands, args: &'a [Vec<u8>]) -> Asked<'a> {
         let name = args.first().map_or(&[][..], Vec::as_slice);
         let whole = args.get(1).and_then(|word| commands.find(&[name, b"|", word].concat()));
         // What no rule can name, nobody but the free may do.
@@ -302,5 +383,9 @@ impl<'a> Demand<'a> for Asked<'a> {
         };
         let are_patterns = self.is(&["psubscribe"]);
         self.args.iter().skip(1).take(count).map(move |name| (name.as_slice(), are_patterns))
+    }
+
+    fn databases(self) -> impl Iterator<Item = Database<'a>> {
+        std::iter::empty()
     }
 }

@@ -14,8 +14,8 @@ pub(crate) use own::interfaces;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::thread;
 use std::time::Duration;
-use wireclient::Client;
 use wireclient::tls::Connector;
+use wireclient::{Client, ClientError};
 
 /// What the guard wants to know of the sentinel that runs beside the server.
 #[derive(Clone, Debug)]
@@ -100,7 +100,11 @@ fn connect(
     let patience = Duration::from_millis(ANSWER_MAX.0);
     let mut client = Client::connect_over(&target, patience, encryption).ok()?;
     if !password.is_empty() {
-        client.log_in((!user.is_empty()).then_some(user), password).ok()?;
+        match client.log_in((!user.is_empty()).then_some(user), password) {
+            // A sentinel that rejects the password may still serve discovery; otherwise the query fails.
+            Ok(()) | Err(ClientError::Refused(_)) => {}
+            Err(_) => return None,
+        }
     }
     Some(client)
 }

@@ -2,9 +2,10 @@
 
 use super::{Ready, addresses, guard, last_words, write_pid_file};
 use crate::descriptors::{self, SENTINEL_CLIENTS};
-use crate::sentinel::{self, Exit, Options, UserConfig};
+use crate::sentinel::{self, Exit, Options, ServerUsers, UserConfig};
 use crate::tls::Tls;
-use conf::Settings;
+use conf::{Settings, TlsClientUser};
+use engine::accounts::Accounts;
 use engine::vigil::Vigil;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::path::Path;
@@ -32,6 +33,7 @@ pub(crate) fn start_beside(
     ready: &Ready,
     tls: &Tls,
     vigil: &Arc<Vigil>,
+    accounts: &Arc<Accounts>,
 ) -> Result<Option<sentinel::Handle>, String> {
     let settings = &ready.settings;
     let port = u16::try_from(settings.sentinel_port.get()).unwrap_or(0);
@@ -47,7 +49,7 @@ pub(crate) fn start_beside(
         renamed: renamed_beside(&ready.loaded.renamed),
         tls: Arc::clone(tls.keeper()),
         vigil: Some(Arc::clone(vigil)),
-        ..options_beside(settings, options)
+        ..options_beside(settings, accounts, options)
     };
     sentinel::start(options).map(Some).map_err(|error| error.to_string())
 }
@@ -60,7 +62,9 @@ fn renamed_beside(renamed: &[(Vec<u8>, Vec<u8>)]) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 /// What the settings of a server say about the sentinel beside it.
-fn options_beside(settings: &Settings, options: Options) -> Options {
+fn options_beside(settings: &Arc<Settings>, accounts: &Arc<Accounts>, options: Options) -> Options {
+    let password = settings.sentinel_requirepass.get().to_vec();
+    let server = ServerUsers { accounts: Arc::clone(accounts), settings: Arc::clone(settings) };
     let shares = descriptors::beside_sentinel(settings);
     Options {
         clients_max: count(SENTINEL_CLIENTS),
@@ -72,13 +76,13 @@ fn options_beside(settings: &Settings, options: Options) -> Options {
         // Sentinels reach each other as nodes do.
         is_encrypted: settings.tls_replication.get(),
         encrypts_links: settings.tls_replication.get(),
-        users: UserConfig {
-            password: settings.sentinel_requirepass.get().to_vec(),
-            ..UserConfig::default()
+        // Certificates name users of the server, which do not apply with a sentinel password.
+        users_by: if password.is_empty() {
+            settings.tls_auth_clients_user.get()
+        } else {
+            TlsClientUser::Off
         },
-        // Whoever gave the server a password means it to be reached, and the other sentinels must
-        // reach this one.
-        protected_mode: settings.protected_mode.get() && settings.requirepass.get().is_empty(),
+        users: UserConfig { password, server: Some(server), ..UserConfig::default() },
         ..options
     }
 }
@@ -142,6 +146,9 @@ fn options_alone(ready: &Ready, path: &Path, tls: &Tls) -> Result<Options, Strin
     }
     let shares = descriptors::of_sentinel(settings, ready.loaded.sentinel.groups.len() as u64);
     super::start::lower_maxclients(settings, shares.clients);
+    // A file copied from an embedded sentinel must not leave this sentinel open.
+    let has_own = !settings.requirepass.is_empty();
+    let password = if has_own { &settings.requirepass } else { &settings.sentinel_requirepass };
     Ok(Options {
         bind: addresses(settings),
         is_encrypted,
@@ -149,9 +156,10 @@ fn options_alone(ready: &Ready, path: &Path, tls: &Tls) -> Result<Options, Strin
         tls: Arc::clone(tls.keeper()),
         encrypts_links: settings.tls_replication.get(),
         users: UserConfig {
-            password: settings.requirepass.get().to_vec(),
+            password: password.get().to_vec(),
             lines: ready.loaded.users.clone(),
             file: settings.aclfile.string(),
+            server: None,
         },
         users_by: settings.tls_auth_clients_user.get(),
         protected_mode: settings.protected_mode.get(),
@@ -228,9 +236,10 @@ mod tests {
         ] {
             let stdin = Some(format!("bind * -::*\n{text}"));
             let request = LoadRequest { stdin, ..LoadRequest::default() };
-            let settings = Settings::load(&request).unwrap().settings;
+            let settings = Arc::new(Settings::load(&request).unwrap().settings);
+            let accounts = crate::server::users::load(&settings, Vec::new()).unwrap();
             let options = Options::embedded(Path::new("."), 0, sentinel::Config::default());
-            let options = options_beside(&settings, options);
+            let options = options_beside(&settings, &accounts, options);
             assert_eq!(options.refuses(elsewhere), refuses, "{text}");
             assert!(!options.refuses(here), "{text}");
         }

@@ -22,7 +22,7 @@ use ::sentinel::start::Verdict;
 use base::{HostPort, Processors};
 use conf::Settings;
 use engine::Node;
-use engine::accounts::UserLine;
+use engine::accounts::Accounts;
 use engine::placement::{Slices, place};
 use engine::vigil::Vigil;
 use net::{LoopHandle, Loops};
@@ -82,14 +82,15 @@ fn start(ready: &Ready) -> Result<Running, String> {
     let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
     let pid_file = write_pid_file(settings);
     let vigil = Arc::default();
-    let sentinel = sentinel_mode::start_beside(ready, &tls, &vigil)?;
+    let accounts = super::users::load(settings, ready.loaded.users.clone())?;
+    let sentinel = sentinel_mode::start_beside(ready, &tls, &vigil, &accounts)?;
     tracing::info!("Server initialized");
     let (looked, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls)?;
     lower_maxclients(settings, descriptors::beside_sentinel(settings).clients);
     mind_filters(settings);
     purge_in_background(settings);
     let count = loop_count(settings, ready.loaded.says_io_threads);
-    let node = make_node(ready, count, &identity, &tls, vigil)?;
+    let node = make_node(ready, count, &identity, &tls, vigil, accounts);
     if cluster.is_some() {
         node.enter_cluster();
     }
@@ -149,7 +150,8 @@ fn make_node(
     identity: &Identity,
     tls: &Tls,
     vigil: Arc<Vigil>,
-) -> Result<Arc<Node>, String> {
+    accounts: Arc<Accounts>,
+) -> Arc<Node> {
     let mut node = Node::new(
         Arc::clone(&ready.settings),
         ready.loaded.path.clone(),
@@ -160,34 +162,12 @@ fn make_node(
     );
     node.tls = Arc::clone(tls.keeper());
     node.vigil = vigil;
+    node.accounts = accounts;
     let node = Arc::new(node);
-    load_users(&node, ready.loaded.users.clone())?;
     node.keep_vigil();
     node.loading.store(true, Ordering::Release);
     node.refresh();
-    Ok(node)
-}
-
-/// Reads who may come in. Nobody does before that.
-fn load_users(node: &Node, lines: Vec<UserLine>) -> Result<(), String> {
-    let file = node.settings.aclfile.string();
-    if !file.is_empty() && !lines.is_empty() {
-        tracing::warn!(
-            "Users are defined in the configuration and in the ACL file '{file}': where both define one, \
-             the file counts. ACL SAVE writes all of them to the file"
-        );
-    }
-    node.accounts
-        .load(&*node.disk, lines)
-        .map_err(|error| format!("Aborting Redoubt startup because of ACL errors: {error}"))?;
-    for user in node.accounts.users().iter().filter(|user| !user.is_on()) {
-        tracing::info!(
-            "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this \
-             is not a configuration error.",
-            String::from_utf8_lossy(user.name())
-        );
-    }
-    Ok(())
+    node
 }
 
 /// Asks who may serve, if there is a sentinel. Whoever asks must know what data there is; whoever does not

@@ -3,8 +3,11 @@
 
 use crate::sentinel;
 use acl::{Commands, Rulebook, SetError, Users};
-use conf::{ForeignLine, LoadError, Loaded};
-use engine::accounts::UserLine;
+use base::disk::SystemDisk;
+use conf::{ForeignLine, LoadError, Loaded, Settings};
+use engine::accounts::{Accounts, UserLine};
+use engine::command::CommandTable;
+use std::sync::Arc;
 
 /// The lines, a name and rules each.
 ///
@@ -34,6 +37,37 @@ pub(super) fn lines(loaded: &Loaded) -> Result<Vec<UserLine>, LoadError> {
         }
     }
     Ok(loaded.users.iter().map(|line| line.arguments.clone()).collect())
+}
+
+/// Loads the users of a server from its `user` lines and its ACL file. The embedded sentinel needs them before the
+/// node exists.
+///
+/// # Errors
+/// Returns a line for the log.
+pub(super) fn load(
+    settings: &Arc<Settings>,
+    lines: Vec<UserLine>,
+) -> Result<Arc<Accounts>, String> {
+    let file = settings.aclfile.string();
+    if !file.is_empty() && !lines.is_empty() {
+        tracing::warn!(
+            "Users are defined in the configuration and in the ACL file '{file}': where both define one, \
+             the file counts. ACL SAVE writes all of them to the file"
+        );
+    }
+    // Renaming a command does not change its index, so the rules also fit the node's table.
+    let accounts = Accounts::new(&CommandTable::new(&commands::all(), &[]), Arc::clone(settings));
+    accounts
+        .load(&SystemDisk, lines)
+        .map_err(|error| format!("Aborting Redoubt startup because of ACL errors: {error}"))?;
+    for user in accounts.users().iter().filter(|user| !user.is_on()) {
+        tracing::info!(
+            "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this \
+             is not a configuration error.",
+            String::from_utf8_lossy(user.name())
+        );
+    }
+    Ok(Arc::new(accounts))
 }
 
 fn commands_of_servers() -> Commands {

@@ -11,6 +11,7 @@ mod backup;
 mod closing;
 mod cluster;
 mod cluster_admin;
+mod credentials;
 mod databases;
 mod debugger;
 mod doctor;

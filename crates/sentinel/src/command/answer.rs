@@ -35,11 +35,12 @@ impl Sentinel {
         Err(text)
     }
 
-    /// `is-master-down-by-addr ip port epoch runid|*`: is it down for us, and our vote.
-    pub(super) fn is_primary_down(
+    /// `is-master-down-by-addr ip port epoch runid|*`: is it down for us, and our vote. `vote` receives the group,
+    /// the epoch and the candidate, and returns the current vote with its epoch.
+    pub(crate) fn is_primary_down(
         &mut self,
         args: &[Vec<u8>],
-        now: Millis,
+        vote: impl FnOnce(&mut Sentinel, &str, u64, RunId) -> (Option<RunId>, u64),
     ) -> Result<Reply, Refusal> {
         let not_integer = || "ERR value is not an integer or out of range".to_owned();
         let port: i64 = text_number(&args[1]).ok_or_else(not_integer)?;
@@ -55,7 +56,7 @@ impl Sentinel {
         let (name, primary) = (name.clone(), group.primary);
         let down = self.at(primary).down_since.is_some();
         let (leader, leader_epoch) = match RunId::parse(&args[3]) {
-            Some(candidate) => self.vote(&name, epoch, candidate, now),
+            Some(candidate) => vote(self, &name, epoch, candidate),
             None => (None, 0),
         };
         Ok(down_answer(down, leader, leader_epoch))

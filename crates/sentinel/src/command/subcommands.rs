@@ -119,7 +119,9 @@ static SUBCOMMANDS: &[Subcommand] = &[
             "    Tell whether the master at ip:port is down for this Sentinel; vote for runid.",
         ],
         vouches: always,
-        run: Sentinel::is_primary_down,
+        run: |sentinel, args, now| {
+            sentinel.is_primary_down(args, |it, name, epoch, id| it.vote(name, epoch, id, now))
+        },
     },
     Subcommand {
         names: &["master", "primary"],

@@ -87,6 +87,12 @@ pub struct Net {
     pub syncing_max: usize,
     /// The port of each server that was told to close clients, and whether all sentinels named another primary by then.
     pub kills: Vec<(u16, bool)>,
+    /// The password that sentinels require for hello messages and votes.
+    pub password: Option<Vec<u8>>,
+    /// The links between sentinels on which the password was sent.
+    pub authenticated: BTreeSet<(usize, LinkId)>,
+    /// The number of AUTH commands that sentinels have received.
+    pub auth_requests: usize,
     queue: BTreeMap<(Millis, u64), Delivery>,
     callers: BTreeMap<u64, (usize, LinkId)>,
     sequence: u64,
@@ -111,6 +117,9 @@ impl Net {
             names: BTreeSet::from(["localhost", "vm"]),
             syncing_max: 0,
             kills: Vec::new(),
+            password: None,
+            authenticated: BTreeSet::new(),
+            auth_requests: 0,
             queue: BTreeMap::new(),
             callers: BTreeMap::new(),
             sequence: 0,
@@ -363,14 +372,33 @@ impl Net {
                 if !self.nodes[index].alive || !self.reaches(caller, port) {
                     return;
                 }
-                self.sequence += 1;
-                self.callers.insert(self.sequence, (caller, link));
-                let client = ClientId(self.sequence);
-                let facts = ServerFacts::default();
-                self.nodes[index].machine.handle_command(self.now, client, &command, &facts);
-                self.perform(index);
+                self.serve_sentinel(index, caller, link, &command);
             }
         }
+    }
+
+    fn serve_sentinel(&mut self, index: usize, caller: usize, link: LinkId, command: &[Vec<u8>]) {
+        let is_trusted = self.password.is_none() || self.authenticated.contains(&(caller, link));
+        if command[0] == b"AUTH" {
+            self.auth_requests += 1;
+            if command.last() == self.password.as_ref() {
+                self.authenticated.insert((caller, link));
+                return self.deliver(Delivery::Reply(caller, link, Reply::ok()));
+            }
+        } else if command[0] == b"PUBLISH" && !is_trusted {
+            let refusal = Reply::Error("NOAUTH Authentication required.".to_owned());
+            return self.deliver(Delivery::Reply(caller, link, refusal));
+        }
+        self.sequence += 1;
+        self.callers.insert(self.sequence, (caller, link));
+        let (client, machine) = (ClientId(self.sequence), &mut self.nodes[index].machine);
+        match command.last_chunk() {
+            Some(args) if !is_trusted && command[1] == b"is-master-down-by-addr" => {
+                machine.handle_unverified_vote(client, args);
+            }
+            _ => machine.handle_command(self.now, client, command, &ServerFacts::default()),
+        }
+        self.perform(index);
     }
 
     fn serve(&mut self, port: u16, index: usize, link: LinkId, command: &[Vec<u8>]) {

@@ -3,7 +3,9 @@
 use super::{Driver, Token, flush};
 use crate::logging;
 use crate::sentinel::Exit;
-use crate::sentinel::client::{Client, OUTPUT_BYTES_MAX, QUERY_BYTES_MAX, Session};
+use crate::sentinel::client::{
+    Client, OUTPUT_BYTES_MAX, QUERY_BYTES_MAX, Session, UNAUTHENTICATED_BYTES_MAX,
+};
 use crate::sentinel::connection::Connection;
 use crate::sentinel::facts::{Origin, collect};
 use crate::sentinel::session::{Target, Verdict, run, under_usual_name, unknown};
@@ -71,7 +73,7 @@ impl Driver {
         let flags = epoll::EventFlags::IN;
         epoll::add(&self.epoll, connection.link.socket(), Token::Client(id).data(), flags)?;
         let now = clock::monotonic().0;
-        let session = Session {
+        let mut session = Session {
             id: id.0,
             address,
             local,
@@ -80,8 +82,9 @@ impl Driver {
             library: Vec::new(),
             library_version: Vec::new(),
             protocol: Protocol::Resp2,
-            authenticated: self.accounts.is_open(),
-            user: acl::DEFAULT.to_vec(),
+            authenticated: false,
+            user: Vec::new(),
+            server_user: None,
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
             created_ms: now,
@@ -89,6 +92,7 @@ impl Driver {
             last_command: "NULL".to_owned(),
             closing: false,
         };
+        self.accounts.admit(&mut session);
         let (parser, arguments) = (Parser::new(), Arguments::new());
         self.clients.insert(id, Client { connection, parser, arguments, session });
         Ok(())
@@ -171,7 +175,10 @@ impl Driver {
             return false;
         }
         let authenticated = client.session.authenticated || self.accounts.is_open();
-        let limits = Limits { authenticated, bulk_bytes_max: QUERY_BYTES_MAX };
+        // A discovery client may exceed the parser's limits before AUTH, for example by subscribing to many channels.
+        let is_guest = authenticated && !self.accounts.is_authenticated(&client.session);
+        let query_bytes_max = if is_guest { UNAUTHENTICATED_BYTES_MAX } else { QUERY_BYTES_MAX };
+        let limits = Limits { authenticated, bulk_bytes_max: query_bytes_max };
         let input = &client.connection.input;
         match client.parser.parse(input, &limits, &mut client.arguments) {
             Ok(Progress::Complete { consumed }) => {
@@ -179,6 +186,11 @@ impl Driver {
                 client.connection.consume(consumed);
                 self.stats.commands.total += 1;
                 self.command(id, &args);
+                // Enforces the output limit before the rest of a pipeline adds to the replies.
+                let unsent = self.clients.get(&id).map_or(0, |it| it.connection.link.unsent());
+                if unsent > UNAUTHENTICATED_BYTES_MAX {
+                    self.flush_client(id);
+                }
                 true
             }
             Ok(Progress::Empty { consumed }) => {
@@ -186,7 +198,7 @@ impl Driver {
                 true
             }
             Ok(Progress::Incomplete { .. }) => {
-                if input.len() > QUERY_BYTES_MAX {
+                if input.len() > query_bytes_max {
                     client.session.closing = true;
                 }
                 false
@@ -234,6 +246,12 @@ impl Driver {
                 self.machine.handle_command(clock::monotonic(), id, args, &facts);
                 logging::set_level(self.machine.settings().log_level);
                 self.perform();
+            }
+            Verdict::UnverifiedVote => {
+                if let Some(args) = args.last_chunk() {
+                    self.machine.handle_unverified_vote(id, args);
+                    self.perform();
+                }
             }
             Verdict::List => self.list_clients(id),
             Verdict::Kill(target) => self.kill(id, &target),
@@ -289,7 +307,10 @@ impl Driver {
         self.stats.bytes_out.total += u64::try_from(due - unsent).unwrap_or(0);
         self.stats.writes += u64::from(due > unsent);
         let finished = client.session.closing && unsent == 0;
-        if failed || finished || unsent > OUTPUT_BYTES_MAX {
+        let is_over_limit = unsent > OUTPUT_BYTES_MAX
+            || unsent > UNAUTHENTICATED_BYTES_MAX
+                && !self.accounts.is_authenticated(&client.session);
+        if failed || finished || is_over_limit {
             self.clients.remove(&id);
         }
     }

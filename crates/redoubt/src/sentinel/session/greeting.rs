@@ -8,11 +8,9 @@ use resp::Protocol;
 /// Makes the session that of a user if the password is right.
 fn log_in(request: &mut Request<'_>, (user, given): (&[u8], &[u8])) -> Result<(), &'static str> {
     let Request { session, accounts, name, .. } = request;
-    if !accounts.lets_in(session, name, user, given) {
+    if !accounts.log_in(session, name, user, given) {
         return Err("WRONGPASS invalid username-password pair or user is disabled.");
     }
-    session.user = user.to_vec();
-    session.authenticated = true;
     Ok(())
 }
 
@@ -115,8 +113,7 @@ pub(super) fn reset(request: &mut Request<'_>) -> Verdict {
     session.patterns.clear();
     session.name.clear();
     session.protocol = Protocol::Resp2;
-    session.user = acl::DEFAULT.to_vec();
-    session.authenticated = accounts.is_open();
+    accounts.admit(session);
     out.set_protocol(Protocol::Resp2);
     out.simple("RESET");
     Verdict::Done

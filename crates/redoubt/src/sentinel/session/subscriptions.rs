@@ -1,7 +1,7 @@
 //! SUBSCRIBE, PSUBSCRIBE and their opposites.
 
 use super::{Request, Verdict};
-use crate::sentinel::client::{SUBSCRIPTIONS_MAX, Session};
+use crate::sentinel::client::{SUBSCRIPTIONS_MAX, Session, UNAUTHENTICATED_BYTES_MAX};
 use std::collections::BTreeSet;
 
 /// What a client is subscribed to: channels, or patterns.
@@ -28,7 +28,11 @@ pub(super) fn punsubscribe(request: &mut Request<'_>) -> Verdict {
 
 fn add(request: &mut Request<'_>, kind: Kind) -> Verdict {
     let args = request.args;
-    if request.session.subscriptions() + args.len() > SUBSCRIPTIONS_MAX {
+    let session = &*request.session;
+    let names = session.channels.iter().chain(&session.patterns).chain(args);
+    let is_too_large = !request.accounts.is_authenticated(session)
+        && names.map(Vec::len).sum::<usize>() > UNAUTHENTICATED_BYTES_MAX;
+    if is_too_large || session.subscriptions() + args.len() > SUBSCRIPTIONS_MAX {
         request.out.error("ERR too many subscriptions");
         return Verdict::Done;
     }

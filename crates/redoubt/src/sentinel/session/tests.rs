@@ -16,6 +16,7 @@ fn session() -> Session {
         protocol: Protocol::Resp2,
         authenticated: true,
         user: b"default".to_vec(),
+        server_user: None,
         channels: BTreeSet::new(),
         patterns: BTreeSet::new(),
         created_ms: 0,

@@ -1,0 +1,87 @@
+//! Access control of an embedded sentinel that has no password of its own: the users of its server apply.
+//!
+//! Discovery is open to every client. Any other request needs a user who may run the server command with the same
+//! power: REPLICAOF or SLAVEOF for SENTINEL subcommands, PUBLISH on the hello channel for hello messages and votes, and
+//! the command of the same name for the rest. Users are looked up for each request, so changes apply immediately.
+
+use super::users::Asked;
+use acl::User;
+use base::HELLO_CHANNEL;
+use conf::Settings;
+use engine::accounts::Accounts;
+use std::sync::Arc;
+
+/// Commands that change nothing outside the connection and reveal neither secrets nor the servers' INFO.
+const DISCOVERY: &str = "\
+    acl|genpass acl|whoami auth client|getname client|id client|info client|list client|no-evict client|no-touch \
+    client|setinfo client|setname command echo hello info ping psubscribe punsubscribe quit reset role \
+    sentinel|ckquorum sentinel|get-master-addr-by-name sentinel|get-primary-addr-by-name sentinel|help \
+    sentinel|master sentinel|masters sentinel|myid sentinel|pending-scripts sentinel|primaries sentinel|primary \
+    sentinel|replicas sentinel|sentinels sentinel|slaves subscribe unsubscribe";
+
+/// The subcommands by which a sentinel requests a vote.
+const VOTES: &str = "sentinel|is-master-down-by-addr sentinel|is-primary-down-by-addr";
+
+/// The users of the server that a sentinel is embedded in.
+#[derive(Clone, Debug)]
+pub(crate) struct ServerUsers {
+    pub(crate) accounts: Arc<Accounts>,
+    pub(crate) settings: Arc<Settings>,
+}
+
+impl ServerUsers {
+    /// Whether a new connection is authenticated as `default` without a password.
+    pub(super) fn is_open(&self) -> bool {
+        self.accounts.user(acl::DEFAULT).is_some_and(|user| user.is_open())
+    }
+
+    /// Whether the user `default` has the rule `nopass`.
+    pub(super) fn needs_no_password(&self) -> bool {
+        self.accounts.user(acl::DEFAULT).is_some_and(|user| user.needs_no_password())
+    }
+
+    /// Whether protected mode restricts the server to loopback clients.
+    pub(super) fn is_loopback_only(&self) -> bool {
+        self.settings.protected_mode.get() && self.needs_no_password()
+    }
+
+    /// Returns the user of a connection that has authenticated as `login`, or has not authenticated.
+    pub(super) fn user(&self, login: Option<&[u8]>) -> Option<Arc<User>> {
+        match login {
+            Some(name) => self.accounts.user(name),
+            None => self.accounts.user(acl::DEFAULT).filter(|user| user.is_open()),
+        }
+    }
+
+    /// Whether `user` may send `request`, which is not a discovery request, to the sentinel.
+    pub(super) fn permits(&self, user: &User, request: &[Vec<u8>]) -> bool {
+        let may_run = |request: &[Vec<u8>]| {
+            user.check(Asked::new(self.accounts.book().commands, request)).is_ok()
+        };
+        if is_vote(request) {
+            may_run(&["publish".into(), HELLO_CHANNEL.into()])
+        } else if is_among("sentinel", request) {
+            may_run(&["replicaof".into()]) || may_run(&["slaveof".into()])
+        } else {
+            may_run(request)
+        }
+    }
+}
+
+/// Whether `request` is served without authentication.
+pub(super) fn is_discovery(request: &[Vec<u8>]) -> bool {
+    is_among(DISCOVERY, request)
+}
+
+/// Whether `request` is a request for a vote.
+pub(super) fn is_vote(request: &[Vec<u8>]) -> bool {
+    is_among(VOTES, request)
+}
+
+fn is_among(names: &str, request: &[Vec<u8>]) -> bool {
+    names.split_whitespace().any(|name| {
+        name.split('|').enumerate().all(|(at, part)| {
+            request.get(at).is_some_and(|word| word.eq_ignore_ascii_case(part.as_bytes()))
+        })
+    })
+}
