@@ -17,7 +17,9 @@ mod load;
 mod migrate;
 mod replication;
 mod replies;
+mod saved_files;
 mod scenarios;
+mod sentinel_auth;
 mod settings;
 mod snapshot;
 mod tables;
@@ -74,6 +76,10 @@ const WITH_EACH_PEER: &[(&str, Play)] = &[
     ("redoubt-sentinels-fail-over-stock", failover::stock_servers),
     ("planned-failover-by-peer-sentinels", failover::planned_by_peer),
     ("mixed-quorum", failover::mixed_quorum),
+    ("protected-sentinel-elections", sentinel_auth::elections),
+    ("saved-acl-files", saved_files::acl_files),
+    ("saved-server-configuration", saved_files::server_configuration),
+    ("saved-sentinel-configuration", saved_files::sentinel_configuration),
     ("snapshot-moves-to-stock", snapshot::to_stock),
     ("large-values-change-while-saved", snapshot::large_to_stock),
     ("snapshot-comes-from-stock", snapshot::from_stock),
