@@ -171,7 +171,7 @@ fn needs_remote_checks(case: &Case<'_>) -> bool {
     let Case { node, session, command, request } = *case;
     let login = &session.info.login;
     let needs = |(command, request): (&Registered, Request<'_>)| {
-        let wanted = command.wanted(request);
+        let wanted = command.wanted(request, node, session.db);
         // SORT with BY or GET.
         let reads_unnamed_keys = command.command.spec.keys.iter().any(|keys| {
             keys.flags.contains(&KeyFlag::Access)
@@ -216,7 +216,12 @@ fn encode_command(case: &Case<'_>, request: Request<'_>, out: &mut Vec<u8>) {
         if is(b"evalsha") { Some(b"EVAL") } else { is(b"evalsha_ro").then_some(b"EVAL_RO") };
     if let Some(name) = name
         && let Some(eval) = case.node.table.find(name)
-        && case.session.info.login.ask(|user| user.check(eval.wanted(request))).is_ok()
+        && case
+            .session
+            .info
+            .login
+            .ask(|user| user.check(eval.wanted(request, case.node, case.session.db)))
+            .is_ok()
         && let Some(text) = case.node.scripts.text(request.word(1))
     {
         let arguments = request.words().into_iter().skip(2);

@@ -61,7 +61,7 @@ impl Node {
     pub fn revocation(&self, forward: &Forward) -> Option<Reply> {
         let waiting = &forward.waiting;
         let command = self.table.at(waiting.command);
-        let wanted = command.wanted(waiting.request.request());
+        let wanted = command.wanted(waiting.request.request(), self, waiting.db);
         let denial = waiting.client.login.ask(|user| user.check(wanted)).err()?;
         self.accounts.note_denial(&waiting.client, wanted, denial, Context::TopLevel);
         Some(Reply::error(&refusal(denial, &command.full_name).wire()))
