@@ -174,8 +174,14 @@ fn server_state(wire: &mut Wire, port: u16, users: &[String]) -> Outcome<Vec<Str
     Ok(state)
 }
 
+/// Returns the command rules of each user, sorted because Redis 7.0 lists them in random order.
 fn command_rules(wire: &mut Wire, users: &[String]) -> Outcome<Vec<String>> {
-    let rules = |user: &String| Ok(wire.ok(&["ACL", "GETUSER", words(user)[0]])?.field("commands"));
+    let rules = |user: &String| {
+        let text = wire.ok(&["ACL", "GETUSER", words(user)[0]])?.field("commands");
+        let mut rules = words(&text);
+        rules.sort_unstable();
+        Ok(rules.join(" "))
+    };
     users.iter().map(rules).collect()
 }
 
