@@ -44,6 +44,7 @@ mod trio;
 mod verdicts;
 mod wait;
 mod wire;
+mod workers;
 mod workspace;
 
 use arguments::Arguments;
@@ -71,6 +72,9 @@ cargo xtask drill --losses [--program PATH] [--kind redoubt|stock] [--against-st
                                  what happens to groups in the field, and what is lost then
 cargo xtask drill --partitions [--sample N] [--program PATH] [--kind redoubt|stock]
                                  groups are parted in every way, and must agree again; as root
+cargo xtask workers [--switchovers 20] [--program PATH]
+                                 Celery, RQ and BullMQ workers run through switchovers and a rolling
+                                 restart: none may exit, and no job may be lost
 cargo xtask crash [--cycles 30] [--seed 1] [--program PATH] [--kind redoubt|stock]
                                  kill -9 under fifty clients with appendfsync always: nothing may
                                  be lost
@@ -170,6 +174,7 @@ fn perform(task: &str, mut arguments: Arguments, words: &[String]) -> Outcome {
         "differential" => differential::task(arguments),
         "drill" => drill::task(arguments),
         "linearizability" => linearizability::task(arguments),
+        "workers" => workers::task(arguments),
         "interop" => interop::task(arguments),
         "kubernetes" => kubernetes::task(arguments),
         "bench" => bench::task(arguments, words),

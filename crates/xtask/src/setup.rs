@@ -12,6 +12,7 @@ pub mod promtool;
 pub mod stock;
 pub mod stores;
 pub mod valgrind;
+pub mod workers;
 
 use crate::failure::{Failure, Outcome};
 use crate::verdicts::Verdicts;
@@ -34,6 +35,8 @@ pub fn everything(verdicts: &mut Verdicts) {
     verdicts.outcome("setup: promtool", promtool::find().map(drop));
     verdicts.outcome("setup: seaweedfs", stores::seaweedfs().map(drop));
     verdicts.outcome("setup: azurite", stores::azurite().map(drop));
+    verdicts.outcome("setup: celery and rq", workers::python().map(drop));
+    verdicts.outcome("setup: bullmq", workers::bullmq());
     for client in clients::ALL {
         verdicts.outcome(&format!("setup: {}", client.library()), client.prepare());
     }

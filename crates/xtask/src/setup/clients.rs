@@ -117,8 +117,10 @@ impl Client {
             return Ok(());
         }
         once(self.library(), || match self {
-            Client::Python => prepare_python(),
-            Client::Node => prepare_node(self.folder()),
+            Client::Python => {
+                install_python("redis-py", &environment(), &self.folder().join("requirements.txt"))
+            }
+            Client::Node => install_node("ioredis", self.folder()),
             Client::Go => prepare_go(self.folder()),
             Client::Jedis | Client::Lettuce => prepare_java(&self.folder()),
         })?;
@@ -188,12 +190,12 @@ fn fetched(library: &str, command: &mut Command) -> Outcome {
     outcome.map(drop).map_err(Failure::missing)
 }
 
-fn prepare_python() -> Outcome {
+/// Creates the virtual environment `venv` with the pinned `requirements` of `library`.
+pub(super) fn install_python(library: &str, venv: &Path, requirements: &Path) -> Outcome {
     if !run::exists("python3") {
         return Err(missing("python3", "Debian's python3 and python3-venv"));
     }
-    let venv = environment();
-    let make = || run::output(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv));
+    let make = || run::output(Command::new("python3").args(["-m", "venv", "--clear"]).arg(venv));
     if make().is_err() {
         apt_install(&["python3-venv"])?;
         make()?;
@@ -201,11 +203,12 @@ fn prepare_python() -> Outcome {
     let mut pip = Command::new(venv.join("bin/python3"));
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
     pip.args(["--require-hashes", "-r"]);
-    pip.arg(Client::Python.folder().join("requirements.txt"));
-    fetched("redis-py", &mut pip)
+    pip.arg(requirements);
+    fetched(library, &mut pip)
 }
 
-fn prepare_node(folder: PathBuf) -> Outcome {
+/// Installs the packages that the lock file in `folder` pins.
+pub(super) fn install_node(library: &str, folder: PathBuf) -> Outcome {
     let version = run::output(Command::new("node").arg("--version")).unwrap_or_default();
     let major =
         version.trim_start_matches('v').split('.').next().and_then(|text| text.parse().ok());
@@ -214,7 +217,7 @@ fn prepare_node(folder: PathBuf) -> Outcome {
     }
     let mut npm = Command::new("npm");
     npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(folder);
-    fetched("ioredis", &mut npm)
+    fetched(library, &mut npm)
 }
 
 fn prepare_go(folder: PathBuf) -> Outcome {

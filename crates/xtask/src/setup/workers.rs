@@ -1,0 +1,51 @@
+//! The job queues of `cargo xtask workers`: Celery and RQ in a Python environment of their own, and `BullMQ`.
+//!
+//! The lock files are in `tests/workers/`. The packages are installed again when a lock file changes.
+
+use super::clients::{install_node, install_python};
+use super::once;
+use crate::failure::Outcome;
+use crate::workspace;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The directory of the worker programs.
+pub fn programs() -> PathBuf {
+    workspace::root().join("tests/workers")
+}
+
+/// Installs Celery and RQ, and returns the Python interpreter that has them.
+///
+/// # Errors
+/// When Python is missing or the packages cannot be downloaded.
+pub fn python() -> Outcome<PathBuf> {
+    let (venv, requirements) =
+        (workspace::target().join("workers-venv"), programs().join("requirements.txt"));
+    let install = || install_python("Celery and RQ", &venv, &requirements);
+    install_if_changed("requirements.txt", &venv, install)?;
+    Ok(venv.join("bin/python3"))
+}
+
+/// Installs `BullMQ`.
+///
+/// # Errors
+/// When Node.js is missing or the packages cannot be downloaded.
+pub fn bullmq() -> Outcome {
+    let install = || install_node("BullMQ", programs());
+    install_if_changed("package-lock.json", &programs().join("node_modules"), install)
+}
+
+/// Runs `install` unless `destination` holds a copy of the current `lock_file`.
+fn install_if_changed(
+    lock_file: &'static str,
+    destination: &Path,
+    install: impl FnOnce() -> Outcome,
+) -> Outcome {
+    let _lock = super::lock(lock_file)?;
+    let (pinned, copy) = (fs::read(programs().join(lock_file))?, destination.join(lock_file));
+    if fs::read(&copy).is_ok_and(|installed| installed == pinned) {
+        return Ok(());
+    }
+    once(lock_file, install)?;
+    Ok(fs::write(copy, pinned)?)
+}
