@@ -168,6 +168,7 @@ impl AppendOnly {
     /// The log has been given another history: nothing of it is in the file, and nothing of it is promised at
     /// `barrier` until it is. The caller has the whole keyspace alone.
     pub fn history_replaced(&self, barrier: &Barrier) {
+        barrier.start_generation();
         let mut facts = self.facts.lock();
         facts.durable = None;
         facts.is_lost |= facts.is_listed;

@@ -7,6 +7,10 @@
 //! synced as `appendfsync` wants it; of the latter it goes back to the beginning when the history is replaced.
 //! A watermark that does not count stands at the greatest offset.
 //!
+//! A replica promises nothing about the writes that it applies, but a demoted primary still owes the promises that it
+//! made before. Tags are therefore capped at the *ceiling*, the end of the log at the demotion. A full sync discards that
+//! part of the log and starts a new *generation*: replies that are still held then must never be sent.
+//!
 //! While no watermark counts, asking costs two loads.
 
 use base::lock::{Mutex, Rank};
@@ -39,6 +43,10 @@ pub struct Barrier {
     orders_reads: AtomicBool,
     /// The least tag of replies that loops hold since they were last woken.
     held: AtomicU64,
+    /// On a replica, the end of the writes that it accepted as a primary.
+    ceiling: AtomicU64,
+    /// The number of times that the history was replaced.
+    generation: AtomicU64,
 }
 
 impl Default for Barrier {
@@ -49,6 +57,8 @@ impl Default for Barrier {
             overdue_ms: AtomicU64::new(LIFTED),
             orders_reads: AtomicBool::new(false),
             held: AtomicU64::new(LIFTED),
+            ceiling: AtomicU64::new(LIFTED),
+            generation: AtomicU64::new(0),
         }
     }
 }
@@ -57,13 +67,43 @@ impl Barrier {
     /// Whether a reply of `tag` must wait at the monotonic time `now`. Two loads.
     #[inline]
     pub fn must_hold(&self, tag: Offset, now: Millis) -> bool {
-        self.floor.load(Ordering::SeqCst) < tag.0 || self.overdue_ms.load(Ordering::SeqCst) <= now.0
+        self.is_ahead(tag.0, now) && self.is_ahead_below_ceiling(tag, now)
+    }
+
+    #[inline]
+    fn is_ahead(&self, tag: u64, now: Millis) -> bool {
+        self.floor.load(Ordering::SeqCst) < tag || self.overdue_ms.load(Ordering::SeqCst) <= now.0
+    }
+
+    fn is_ahead_below_ceiling(&self, tag: Offset, now: Millis) -> bool {
+        let ceiling = self.ceiling.load(Ordering::SeqCst);
+        ceiling > 0 && self.is_ahead(tag.0.min(ceiling), now)
+    }
+
+    /// Sets the end of the log at a demotion; `None` at a promotion.
+    pub(crate) fn set_ceiling(&self, end: Option<Offset>) {
+        self.ceiling.store(end.map_or(LIFTED, |end| end.0), Ordering::SeqCst);
+    }
+
+    /// The current generation. A reply that was held in an earlier one must be dropped with its connection.
+    #[inline]
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
+    }
+
+    /// Starts the next generation because a full sync has replaced the history. Requires the exclusive keyspace lock.
+    pub(crate) fn start_generation(&self) {
+        // First, so that a loop that finds a reply released also finds the new generation.
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        if self.ceiling.load(Ordering::SeqCst) != LIFTED {
+            self.set_ceiling(Some(Offset(0)));
+        }
     }
 
     /// A loop holds replies, the least of whose tags is `tag`; it is woken when that may go. True if it
     /// may already.
     pub fn hold(&self, tag: Offset, now: Millis) -> bool {
-        self.held.fetch_min(tag.0, Ordering::SeqCst);
+        self.held.fetch_min(tag.0.min(self.ceiling.load(Ordering::SeqCst)), Ordering::SeqCst);
         !self.must_hold(tag, now)
     }
 
@@ -141,6 +181,23 @@ mod tests {
         assert!(barrier.must_hold(Offset(8), NOW) && !barrier.must_hold(Offset(7), NOW));
         barrier.publish(Watermark::Appended, Some(Offset(20)));
         assert!(barrier.must_hold(Offset(11), NOW) && !barrier.must_hold(Offset(10), NOW));
+    }
+
+    #[test]
+    fn a_demoted_primary_holds_only_the_writes_that_it_accepted() {
+        let barrier = Barrier::default();
+        barrier.publish(Watermark::Appended, Some(Offset(7)));
+        barrier.set_ceiling(Some(Offset(10)));
+        assert!(barrier.must_hold(Offset(10), NOW) && !barrier.must_hold(Offset(7), NOW));
+        assert!(!barrier.hold(Offset(50), NOW));
+        assert!(barrier.publish(Watermark::Appended, Some(Offset(10))), "the loop is woken");
+        assert!(!barrier.must_hold(Offset(50), NOW), "replicated writes delay no reply");
+        barrier.start_generation();
+        barrier.publish(Watermark::Appended, Some(Offset(0)));
+        barrier.publish_overdue(Some(NOW));
+        assert!(!barrier.must_hold(Offset(50), NOW) && barrier.generation() == 1);
+        barrier.set_ceiling(None);
+        assert!(barrier.must_hold(Offset(50), NOW), "a promoted node holds replies again");
     }
 
     #[test]

@@ -71,7 +71,8 @@ pub fn note(node: &Node, now: Millis, step: Step) {
 fn change<T>(node: &Node, change: impl FnOnce(&mut Failover, &[Candidate<'_>]) -> T) -> T {
     let mut state = node.replication.state();
     let State { failover, replicas, .. } = &mut *state;
-    let candidates: Vec<Candidate<'_>> = replicas.iter().map(ReplicaRow::candidate).collect();
+    let candidates: Vec<Candidate<'_>> =
+        replicas.iter().filter_map(ReplicaRow::candidate).collect();
     change(failover, &candidates)
 }
 

@@ -152,6 +152,10 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
     if !spec.keys.is_empty() || flags.has(Flag::RunsQueued) {
         gates |= SLOTS | REDIRECT;
     }
+    if flags.has(Flag::RunsScript) && flags.has(Flag::MayReplicate) {
+        // A replica must decide whether to forward a script before the script writes.
+        gates |= MUTE;
+    }
     if write && flags.has(Flag::WholeKeyspace) {
         gates |= SLOTS;
     }

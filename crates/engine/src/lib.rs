@@ -66,7 +66,7 @@ pub mod pubsub;
 pub mod rate;
 pub mod recovery;
 pub mod replication;
-mod role;
+pub mod role;
 pub mod saves;
 pub mod scripts;
 pub mod services;

@@ -15,7 +15,14 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::Thread;
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+/// How long a script that has not written may delay a role change. Most scripts read before they write, and a planned
+/// switchover must not fail them.
+const GRACE_US: u64 = 500_000;
+/// How long the script thread leaves the keyspace to a waiting role change.
+const ROLE_CHANGE_PAUSE: Duration = Duration::from_millis(20);
 
 /// A request that was handed over, with the session that it runs for.
 #[derive(Debug)]
@@ -43,6 +50,11 @@ pub struct Running {
 }
 
 impl Running {
+    /// Whether the script can be killed without leaving anything half done.
+    fn is_harmless(&self) -> bool {
+        !self.has_written && !self.of_primary
+    }
+
     /// The command that ends it.
     fn killer(&self) -> &'static str {
         if self.is_function { "FUNCTION" } else { "SCRIPT" }
@@ -59,6 +71,8 @@ pub struct LongPrograms {
     is_killed: AtomicBool,
     /// The server ends: it stands still for ever, unless that is called off.
     is_halted: AtomicBool,
+    /// A role change is waiting for the running script to finish.
+    gives_way: AtomicBool,
     queue: Mutex<Queue>,
 }
 
@@ -76,6 +90,7 @@ impl Default for LongPrograms {
             is_late: AtomicBool::new(false),
             is_killed: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
+            gives_way: AtomicBool::new(false),
             queue: Mutex::new(Rank::Leaf, Queue::default()),
         }
     }
@@ -127,15 +142,39 @@ impl LongPrograms {
         Ok(())
     }
 
-    /// Ends the program that runs if it has written nothing, since something waits for it that matters more. False if
-    /// it goes on.
-    pub fn kill_harmless(&self) -> bool {
+    /// Makes way for a role change or a shutdown: kills the running script if it has written nothing and has used up
+    /// [`GRACE_US`], and delays the next script. Returns whether the script was killed.
+    pub(crate) fn make_way(&self) -> bool {
+        self.gives_way.store(true, Ordering::Release);
         let running = self.running.lock();
-        let is_harmless = running.as_ref().is_some_and(|one| !one.has_written && !one.of_primary);
-        if is_harmless {
+        let is_overdue = |script: &Running| {
+            self.is_late() || base::clock::monotonic_us() >= script.began_us + GRACE_US
+        };
+        let kills =
+            running.as_ref().is_some_and(|script| script.is_harmless() && is_overdue(script));
+        if kills {
             self.is_killed.store(true, Ordering::Release);
         }
-        is_harmless
+        kills
+    }
+
+    /// If the running script has written nothing, waits up to 500 ms for it to finish or write, and then kills it.
+    pub fn kill_harmless(&self) {
+        let harmless_since = || {
+            let running = self.running.lock();
+            running.as_ref().filter(|script| script.is_harmless()).map(|script| script.began_us)
+        };
+        let Some(began_us) = harmless_since() else { return };
+        while !self.make_way() && harmless_since() == Some(began_us) {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Called between two scripts. Pauses if a role change is waiting for the keyspace, which a full queue would starve.
+    pub(crate) fn give_way(&self) {
+        if self.gives_way.swap(false, Ordering::AcqRel) {
+            thread::sleep(ROLE_CHANGE_PAUSE);
+        }
     }
 
     /// Lets the program that runs stand still, since the server ends without it.

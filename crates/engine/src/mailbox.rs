@@ -61,10 +61,10 @@ pub enum Answer {
     Unblocked,
     /// Its user may not run the command any more: the text of the error.
     Refused(String),
-    /// The node has become a replica: an error, and the end of the connection.
+    /// The node has become a replica: the connection is closed, after an error if `State::reports_demotion` is set.
     RoleChanged,
     /// Another thread has run its command: the session that was lent for it, what is to become of the connection, and
-    /// the reply.
+    /// the reply. With [`Outcome::Parked`] the command has not run, and the loop dispatches it again.
     Ran(Box<Session>, Outcome, Vec<u8>),
 }
 

@@ -4,10 +4,13 @@
 //! ```text
 //! FAILING_OVER id seconds           writes stand still from now on
 //! FAILED_OVER id                    they go on, or are refused
-//! MOVING id seconds host:port       there is the new primary; null for who does not want to know
+//! MOVING id seconds host:port       the new primary; null makes the client reconnect to its configured address
 //! ```
 //!
 //! Each is a push of RESP3. Clients know one that comes to them twice by its id.
+//!
+//! A client writes to the address in `MOVING` without checking which server it reaches. The push therefore contains the
+//! address only if it leads this client to the new primary ([`Route::leads_to`]).
 //!
 //! Source: Redis documentation, "Smart client handoffs"; what redis-py 8.2, go-redis 9.24, ioredis 6.2 and node-redis 6.4
 //! read.
@@ -16,7 +19,9 @@ use crate::client::{ClientInfo, Clients};
 use crate::loops::Loops;
 use crate::mailbox::{Message, Push, Via};
 use base::HostPort;
+use conf::Settings;
 use resp::reply::{Protocol, Writer};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -24,6 +29,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const FAILOVER_S: i64 = 10;
 /// How long they are told that they have until the old address serves them no more.
 const MOVE_S: i64 = 30;
+/// Client libraries that use the port in `MOVING`. redis-py takes only the host, and keeps its configured port.
+const PORT_AWARE_LIBRARIES: [&[u8]; 3] = [b"go-redis", b"ioredis", b"node-redis"];
 
 /// What a connection wants to be told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +41,8 @@ pub enum Wish {
     NoEndpoint,
     /// Everything.
     Endpoint,
+    /// Everything, for a client outside the private network of the servers.
+    ExternalEndpoint,
 }
 
 impl Wish {
@@ -42,7 +51,8 @@ impl Wish {
         match client.maintenance.load(Ordering::Relaxed) {
             0 => Wish::None,
             1 => Wish::NoEndpoint,
-            _ => Wish::Endpoint,
+            2 => Wish::Endpoint,
+            _ => Wish::ExternalEndpoint,
         }
     }
 
@@ -52,6 +62,7 @@ impl Wish {
             Wish::None => 0,
             Wish::NoEndpoint => 1,
             Wish::Endpoint => 2,
+            Wish::ExternalEndpoint => 3,
         };
         client.maintenance.store(word, Ordering::Relaxed);
     }
@@ -76,15 +87,17 @@ pub struct Maintenance {
 
 impl Maintenance {
     /// Tells whoever wants to know.
-    pub fn tell(&self, clients: &Clients, loops: &Loops, notice: Notice<'_>) {
+    pub fn tell(&self, clients: &Clients, loops: &Loops, settings: &Settings, notice: Notice<'_>) {
         let id = self.next_id();
-        for wish in [Wish::NoEndpoint, Wish::Endpoint] {
-            let bytes: Arc<[u8]> = encode(notice, id, wish).into();
-            for client in clients.all().iter().filter(|client| Wish::of(client) == wish) {
-                let (resp2, resp3) = (Arc::default(), Arc::clone(&bytes));
-                let (clients, via) = (vec![client.id], Via::Maintenance);
-                loops.tell(client, Message::Push(Push { clients, via, resp2, resp3 }));
-            }
+        let [with_endpoint, without_endpoint] =
+            [true, false].map(|has_endpoint| Arc::<[u8]>::from(encode(notice, id, has_endpoint)));
+        for client in clients.all().iter().filter(|client| Wish::of(client) != Wish::None) {
+            let has_endpoint = matches!(notice, Notice::Moving(primary)
+                if Route::of(client, settings).is_some_and(|route| route.leads_to(primary)));
+            let bytes = if has_endpoint { &with_endpoint } else { &without_endpoint };
+            let (resp2, resp3) = (Arc::default(), Arc::clone(bytes));
+            let (clients, via) = (vec![client.id], Via::Maintenance);
+            loops.tell(client, Message::Push(Push { clients, via, resp2, resp3 }));
         }
     }
 
@@ -97,7 +110,63 @@ impl Maintenance {
     }
 }
 
-fn encode(notice: Notice<'_>, id: i64, wish: Wish) -> Vec<u8> {
+/// How a client reaches this node.
+#[derive(Clone, Copy, Debug)]
+struct Route {
+    /// The address of this node that the client is connected to.
+    local: SocketAddr,
+    /// The port that this node announces, if a NAT or proxy maps its ports.
+    announced_port: Option<u16>,
+    /// The client connects from outside the private network.
+    is_external: bool,
+    /// The client library uses the port in `MOVING`.
+    is_port_aware: bool,
+}
+
+impl Route {
+    /// `None` if the client cannot use a replication address: it has requested none, is connected to a Unix socket, or
+    /// differs from replication in its use of TLS.
+    fn of(client: &ClientInfo, settings: &Settings) -> Option<Route> {
+        let wish = Wish::of(client);
+        if wish == Wish::NoEndpoint || client.is_encrypted != settings.tls_replication.get() {
+            return None;
+        }
+        let announced_port = u16::try_from(settings.replica_announce_port.get()).ok();
+        let library = client.names.lock().library.clone();
+        Some(Route {
+            local: client.local_address.parse().ok()?,
+            announced_port: announced_port.filter(|&port| port != 0),
+            is_external: wish == Wish::ExternalEndpoint,
+            is_port_aware: PORT_AWARE_LIBRARIES.iter().any(|name| library.starts_with(name)),
+        })
+    }
+
+    /// Whether the client, given the address `primary`, cannot end up at an unrelated server.
+    fn leads_to(self, primary: &HostPort) -> bool {
+        let local_ip = self.local.ip().to_canonical();
+        let ip = primary.host.parse().ok().map(|ip: IpAddr| ip.to_canonical());
+        let is_loopback = ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified())
+            || primary.host.eq_ignore_ascii_case("localhost");
+        if is_loopback && !local_ip.is_loopback() || self.is_external && ip.is_some_and(is_private)
+        {
+            return false;
+        }
+        // Behind a port mapping, the port that the client has configured is unknown.
+        let is_mapped = self.announced_port.is_some_and(|port| port != self.local.port());
+        // A library that keeps its port reaches the new primary, or this node again.
+        let is_safe_with_own_port = primary.port == self.local.port() || ip == Some(local_ip);
+        self.is_port_aware || !is_mapped && is_safe_with_own_port
+    }
+}
+
+fn is_private(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_private() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_unicast_link_local(),
+    }
+}
+
+fn encode(notice: Notice<'_>, id: i64, has_endpoint: bool) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out, Protocol::Resp3);
     let mut begin = |name: &str, words: usize| {
@@ -114,7 +183,7 @@ fn encode(notice: Notice<'_>, id: i64, wish: Wish) -> Vec<u8> {
         Notice::Moving(to) => {
             begin("MOVING", 4);
             writer.integer(MOVE_S);
-            if wish == Wish::Endpoint {
+            if has_endpoint {
                 writer.bulk(to.to_string());
             } else {
                 writer.null();
@@ -130,19 +199,49 @@ mod tests {
 
     #[test]
     fn an_endpoint_is_told_to_who_wants_it() {
-        let text = |notice, wish| String::from_utf8(encode(notice, 7, wish)).expect("text");
+        let text = |notice, has_endpoint| {
+            String::from_utf8(encode(notice, 7, has_endpoint)).expect("text")
+        };
         let to = HostPort::new("::1", 6380);
-        for (notice, wish, expected) in [
-            (Notice::FailingOver, Wish::Endpoint, ">3\r\n+FAILING_OVER\r\n:7\r\n:10\r\n"),
-            (Notice::FailedOver, Wish::NoEndpoint, ">2\r\n+FAILED_OVER\r\n:7\r\n"),
-            (
-                Notice::Moving(&to),
-                Wish::Endpoint,
-                ">4\r\n+MOVING\r\n:7\r\n:30\r\n$10\r\n[::1]:6380\r\n",
-            ),
-            (Notice::Moving(&to), Wish::NoEndpoint, ">4\r\n+MOVING\r\n:7\r\n:30\r\n_\r\n"),
+        for (notice, has_endpoint, expected) in [
+            (Notice::FailingOver, true, ">3\r\n+FAILING_OVER\r\n:7\r\n:10\r\n"),
+            (Notice::FailedOver, false, ">2\r\n+FAILED_OVER\r\n:7\r\n"),
+            (Notice::Moving(&to), true, ">4\r\n+MOVING\r\n:7\r\n:30\r\n$10\r\n[::1]:6380\r\n"),
+            (Notice::Moving(&to), false, ">4\r\n+MOVING\r\n:7\r\n:30\r\n_\r\n"),
         ] {
-            assert_eq!(text(notice, wish), expected);
+            assert_eq!(text(notice, has_endpoint), expected);
+        }
+    }
+
+    #[test]
+    fn an_address_is_sent_only_if_it_cannot_lead_to_another_server() {
+        let local = "10.0.0.1:6379".parse().expect("an address");
+        let plain = Route { local, announced_port: None, is_external: false, is_port_aware: false };
+        let aware = Route { is_port_aware: true, ..plain };
+        let mapped = Route { announced_port: Some(7000), ..plain };
+        let external = Route { is_external: true, ..aware };
+        let loopback = Route { local: "[::1]:6379".parse().expect("an address"), ..aware };
+        for (route, host, port, expected) in [
+            (plain, "10.0.0.2", 6379, true),
+            (plain, "redis-1.example", 6379, true),
+            (plain, "10.0.0.1", 6380, true),
+            (plain, "10.0.0.2", 6380, false),
+            (plain, "redis-1.example", 6380, false),
+            (aware, "10.0.0.2", 6380, true),
+            (mapped, "10.0.0.2", 6379, false),
+            (mapped, "10.0.0.2", 7000, false),
+            (aware, "127.0.0.1", 6379, false),
+            (aware, "localhost", 6380, false),
+            (loopback, "127.0.0.1", 6380, true),
+            (external, "10.0.0.2", 6379, false),
+            (external, "fd00::2", 6379, false),
+            (external, "203.0.113.2", 6379, true),
+        ] {
+            assert_eq!(
+                route.leads_to(&HostPort::new(host, port)),
+                expected,
+                "{route:?} {host}:{port}"
+            );
         }
     }
 

@@ -322,10 +322,10 @@ impl Node {
         psync::Identity { group: state.group, node: self.node_id, epoch: state.epoch }
     }
 
-    /// Whether a reply of `tag` must wait at the monotonic time `now`. A replica promises nothing.
+    /// Whether a reply of `tag` must wait at the monotonic time `now`.
     #[inline]
     pub fn must_hold(&self, tag: Offset, now: Millis) -> bool {
-        self.barrier.must_hold(tag, now) && !self.replication.is_replica()
+        self.barrier.must_hold(tag, now)
     }
 
     /// Whether keyspace events are wanted.

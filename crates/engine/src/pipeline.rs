@@ -21,6 +21,7 @@ mod run;
 mod script;
 mod serve;
 mod slot_keys;
+mod switchover;
 mod trial;
 mod window;
 mod worker;

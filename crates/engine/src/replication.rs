@@ -8,7 +8,7 @@ use crate::nudge::Nudge;
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{HostPort, Millis, Offset, RunId};
 use psync::Failover;
-use psync::failover::Candidate;
+use psync::failover::{Candidate, is_promotable};
 use psync::history::History;
 use psync::primary::Channel;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -76,10 +76,10 @@ pub struct ReplicaRow {
 }
 
 impl ReplicaRow {
-    /// What FAILOVER wants to know of it.
-    pub(crate) fn candidate(&self) -> Candidate<'_> {
-        let is_online = self.state == "online";
-        Candidate { host: &self.host, port: self.port, is_online, acked: self.offset }
+    /// The replica as a failover target; `None` if it cannot be promoted.
+    pub(crate) fn candidate(&self) -> Option<Candidate<'_>> {
+        let (host, port, is_online) = (self.host.as_str(), self.port, self.state == "online");
+        is_promotable(host, port).then_some(Candidate { host, port, is_online, acked: self.offset })
     }
 }
 
@@ -90,6 +90,8 @@ pub struct State {
     pub primary: Option<HostPort>,
     /// A person has ordered that, who knows what it replaces; sentinels may have slept through a failover.
     pub is_meant: bool,
+    /// The last demotion returns `UNBLOCKED` to blocked clients before it closes their connections.
+    pub reports_demotion: bool,
     /// Replication ids.
     pub history: History,
     /// The link to the primary.
@@ -102,7 +104,7 @@ pub struct State {
     pub acked: Vec<Offset>,
     /// Offsets up to which the files of online replicas are durable that tell it, highest first.
     pub durable: Vec<Offset>,
-    /// Replicas within `min-replicas-max-lag`.
+    /// Promotable replicas within `min-replicas-max-lag`.
     pub good_replicas: usize,
     /// Snapshots that are made or sent for replicas.
     pub snapshots: usize,
@@ -115,9 +117,9 @@ pub struct State {
 }
 
 impl State {
-    /// Whether a replica has had all data, and gets what is written.
+    /// Whether a promotable replica is online.
     pub fn is_followed(&self) -> bool {
-        self.replicas.iter().any(|row| row.candidate().is_online)
+        self.replicas.iter().filter_map(ReplicaRow::candidate).any(|replica| replica.is_online)
     }
 }
 
@@ -146,6 +148,7 @@ impl Replication {
         let state = State {
             primary: None,
             is_meant: false,
+            reports_demotion: false,
             history: History::new(replid),
             link: Link::default(),
             failover: Failover::default(),

@@ -21,6 +21,16 @@ use oplog::Mode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// The circumstances of a role change. The default is a change that the node or its cluster has decided on.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RoleChange {
+    /// An operator has requested the change, so the data may be replaced by an older primary's.
+    pub is_meant: bool,
+    /// Blocked clients receive `UNBLOCKED` before their connections are closed. Celery and RQ workers exit on that
+    /// error but reconnect after a plain close, so no switchover sets this.
+    pub reports_demotion: bool,
+}
+
 impl Node {
     /// Whether commands emit effects. One load.
     #[inline]
@@ -43,13 +53,32 @@ impl Node {
 
     /// Changes the role, with the whole keyspace alone: follow `primary`, or become one.
     pub fn change_role(&self, alone: &Exclusive<'_>, primary: Option<HostPort>) {
-        self.take_order(alone, primary, false);
+        self.take_order(alone, primary, RoleChange::default());
     }
 
-    /// As [`Node::change_role`]; `is_meant` if a person has given the order, who knows what it replaces.
-    pub fn take_order(&self, _alone: &Exclusive<'_>, primary: Option<HostPort>, is_meant: bool) {
+    /// Makes the epoch of this replica's promotion durable. A caller that can decline the promotion calls this first.
+    ///
+    /// # Errors
+    /// A message that names the file and the cause.
+    pub fn prepare_promotion(&self, _alone: &Exclusive<'_>) -> Result<(), String> {
+        let present = self.identity();
+        let promoted = psync::Identity { epoch: present.epoch + 1, ..present };
+        self.services().map_or(Ok(()), |services| services.save_identity(promoted))
+    }
+
+    /// As [`Node::change_role`], for REPLICAOF.
+    pub fn take_order(&self, alone: &Exclusive<'_>, primary: Option<HostPort>, change: RoleChange) {
         let was_replica = self.replication.is_replica();
+        if primary.is_some() != was_replica {
+            self.barrier.set_ceiling(primary.is_some().then(|| self.log.end()));
+            // Before the role, which event loops read without the keyspace lock.
+            self.replication.state().reports_demotion = change.reports_demotion;
+        }
         if primary.is_none() && was_replica {
+            if let Err(error) = self.prepare_promotion(alone) {
+                // The group has no other primary, and the replication thread retries the save.
+                tracing::error!("{error}. Promoting this node anyway");
+            }
             let fresh = RunId::generate(&mut Random::from_system());
             let mut state = self.replication.state();
             state.history.shift(self.log.end(), fresh);
@@ -61,7 +90,7 @@ impl Node {
         self.settings.replicaof.set(primary.clone().map(Arc::new));
         self.replication.set_primary(primary.clone());
         self.pause.settle_until(Millis(0));
-        self.replication.state().is_meant = is_meant;
+        self.replication.state().is_meant = change.is_meant;
         self.refresh();
         if self.replication.is_replica() && !was_replica {
             self.end_waits();
@@ -77,19 +106,28 @@ impl Node {
         self.wake_loops();
     }
 
+    /// Whether a write that has to wait may end up running on another node: a switchover is in progress or complete.
+    pub(crate) fn is_changing_role(&self) -> bool {
+        self.pause.is_failing_over() || self.replication.is_replica()
+    }
+
     /// Tells clients that have asked for it what becomes of this node's role. Those of a cluster know several primaries,
     /// and are sent from one to the other.
     pub(crate) fn tell_clients(&self, notice: Notice<'_>) {
         if !self.slots.is_on() {
-            self.maintenance.tell(&self.clients, &self.loops, notice);
+            self.maintenance.tell(&self.clients, &self.loops, &self.settings, notice);
         }
     }
 
     /// Whether a client that is to be closed may be served once more: it could not know the new primary before.
     pub fn relieves(&self, client: &ClientInfo) -> bool {
-        self.pause.is_settling(base::clock::monotonic())
-            && client.class() == Class::Normal
-            && !client.blocked.load(Ordering::Relaxed)
+        // Sentinel may learn of the promotion before this node does.
+        let is_demoted = self.pause.is_settling(base::clock::monotonic())
+            || self.pause.is_failing_over() && self.replication.is_replica();
+        // A parked EXEC is flagged as blocked, but still gets a reply (`pipeline/switchover.rs`).
+        let is_blocked =
+            client.blocked.load(Ordering::Relaxed) && client.watching.load(Ordering::Relaxed) == 0;
+        is_demoted && client.class() == Class::Normal && !is_blocked
     }
 
     /// Keeps `vigil` with the sentinel that has it.

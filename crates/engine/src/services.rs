@@ -46,6 +46,13 @@ pub enum Data {
 pub trait Services: Send + Sync {
     /// The role has changed: follow `primary`, or nobody.
     fn follow(&self, primary: Option<HostPort>);
+    /// Makes the node's group and epoch durable. Blocks until they are.
+    ///
+    /// # Errors
+    /// A message that names the file and the cause.
+    fn save_identity(&self, _identity: psync::Identity) -> Result<(), String> {
+        Ok(())
+    }
     /// Hands what was written to the log to replicas, or sees to it that another thread does. Does not wait.
     fn hand_over(&self);
     /// A connection asks to be a replica: it leaves its loop. `unread` was read but not parsed.

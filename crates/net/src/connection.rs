@@ -5,6 +5,7 @@ use crate::pool::Pool;
 use base::{Millis, Offset};
 use conf::{ClassLimit, Settings};
 use engine::Session;
+use engine::args::Request;
 use engine::client::Clients;
 use engine::client_line::REPLY_BUFFER_BYTES;
 use resp::request::Parser;
@@ -94,6 +95,8 @@ pub(crate) struct Connection {
     pub(crate) tag: Option<Offset>,
     /// The last write whose reply was let go.
     pub(crate) passed: Offset,
+    /// The barrier's generation in which its replies were first held, while they are held.
+    pub(crate) held_in: Option<u64>,
     /// Since when its replies wait for a file that cannot be written.
     pub(crate) held_since: Option<Millis>,
     /// Since when its output is above the soft limit.
@@ -129,6 +132,7 @@ impl Connection {
             dirty: false,
             tag: None,
             passed: Offset(0),
+            held_in: None,
             held_since: None,
             soft_since: None,
             keeps_input: false,
@@ -204,6 +208,15 @@ impl Connection {
         (has_more || self.ended) && self.hold == Hold::None && !self.queued && !self.closing
     }
 
+    /// Puts a request that was consumed but has not run back in front of the remaining input.
+    pub(crate) fn unread(&mut self, request: Request<'_>) {
+        let mut bytes = Vec::new();
+        resp::command_into(&mut bytes, &request.words());
+        self.input.splice(..self.consumed, bytes);
+        self.consumed = 0;
+        self.rewind();
+    }
+
     /// An empty request was passed over; it began at `start`. True if all before it has run.
     pub(crate) fn skip_empty(&mut self, start: usize) -> bool {
         let is_first = start == self.consumed;
@@ -264,6 +277,15 @@ impl Connection {
             self.discard_sent();
         }
         Ok(total)
+    }
+
+    /// If a switchover closes the connection after the pending reply, makes the kernel send that reply in one segment
+    /// with the FIN. A connection pool then finds the connection closed before it sends the next request, and reconnects
+    /// without an error. Returns whether it did; [`Socket::end`] must follow the write.
+    pub(crate) fn cork_last_reply(&self) -> bool {
+        self.closing
+            && self.session.info.leaves.load(Ordering::Relaxed)
+            && rustix::net::sockopt::set_tcp_cork(&self.socket, true).is_ok()
     }
 
     /// Takes out what is to be sent next, whole.

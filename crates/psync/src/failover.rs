@@ -26,6 +26,15 @@ use thiserror::Error;
 /// How long the one that is to take over may be gone, or out of reach.
 pub const ABSENCE_MAX: Millis = Millis(10_000);
 
+/// Whether a replication client that announces this address can become the primary.
+///
+/// A backup or `redis-cli --replica` announces no port. A reader at another site announces a name in the reserved domain
+/// `.invalid` (RFC 2606), so that the sentinels of this group cannot reach it.
+pub fn is_promotable(host: &str, port: u16) -> bool {
+    let domain = host.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
+    port != 0 && !domain.eq_ignore_ascii_case("invalid")
+}
+
 /// Why FAILOVER is refused. The texts are stock's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Refused {
@@ -63,7 +72,7 @@ pub struct Order {
     pub force: bool,
 }
 
-/// A replica of this node.
+/// A promotable replica of this node (see [`is_promotable`]).
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     /// Its address, as it announces it.

@@ -5,7 +5,8 @@
 //!     epoch <number>        the highest epoch of a primary it has followed or been
 //!
 //! Written durably (temporary file, fsync, rename, fsync of the directory) before it is used, and locked as
-//! long as the node runs. Of several servers in one folder the first has `redoubt.id`, the others a file with
+//! long as the node runs. If no file can be created, as on a full disk, the existing one is overwritten, so that the
+//! node can still be promoted. Of several servers in one folder the first has `redoubt.id`, the others a file with
 //! their port in its name. Where nothing can be written a node is somebody new at each start.
 
 use crate::claims;
@@ -13,6 +14,7 @@ use base::RunId;
 use base::random::Random;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// The file's name in its folder.
@@ -53,7 +55,8 @@ impl Identity {
         Ok(Identity::generate(None))
     }
 
-    fn generate(kept: Option<(PathBuf, File)>) -> Identity {
+    /// A random identity, stored in `kept` if that is given.
+    pub(crate) fn generate(kept: Option<(PathBuf, File)>) -> Identity {
         let mut random = Random::from_system();
         let (node, group) = (RunId::generate(&mut random), RunId::generate(&mut random));
         Identity { kept, node, group, epoch: 0 }
@@ -69,31 +72,62 @@ impl Identity {
             return parse((path, file), &text).ok_or_else(damaged);
         }
         let mut identity = Identity::generate(Some((path, file)));
-        if let Err(error) = identity.save() {
+        let text = encode(identity.node, identity.group, identity.epoch);
+        if let Some((path, held)) = &mut identity.kept
+            && let Err(error) = replace(path, held, &text)
+        {
             tracing::warn!("This node is new at each start: cannot keep its identity: {error}");
             identity.kept = None;
         }
         Ok(identity)
     }
 
-    /// Keeps the identity, if there is a place for it.
+    /// Makes a new group or a higher epoch durable. Within a group, the epoch never decreases.
     ///
     /// # Errors
-    /// Those of writing; the old file is intact then.
-    pub(crate) fn save(&mut self) -> io::Result<()> {
-        let Some((path, held)) = &mut self.kept else { return Ok(()) };
-        let temporary = path.with_extension("id.tmp");
-        let text = format!("node {}\ngroup {}\nepoch {}\n", self.node, self.group, self.epoch);
-        let mut file = File::create(&temporary)?;
-        // It must be held by the time that it has the name.
-        claims::lock(&file);
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        *held = file;
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-        File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
+    /// A message that names the file and the cause. The identity is unchanged then.
+    pub(crate) fn advance(&mut self, group: RunId, epoch: u64) -> Result<(), String> {
+        if group == self.group && epoch <= self.epoch {
+            return Ok(());
+        }
+        let text = encode(self.node, group, epoch);
+        if let Some((path, held)) = &mut self.kept {
+            let saved = replace(path, held, &text);
+            saved.or_else(|error| overwrite(held, &text).map_err(|_| error)).map_err(|error| {
+                let (path, cause) = (path.display(), base::reason(&error));
+                format!("Cannot save epoch {epoch} in {path}: {cause}; make the directory writable")
+            })?;
+        }
+        (self.group, self.epoch) = (group, epoch);
+        Ok(())
     }
+}
+
+fn encode(node: RunId, group: RunId, epoch: u64) -> String {
+    format!("node {node}\ngroup {group}\nepoch {epoch}\n")
+}
+
+/// Overwrites the file in place. This needs no free space, and the text is smaller than a disk sector.
+fn overwrite(file: &File, text: &str) -> io::Result<()> {
+    // Padding instead of truncation keeps this a single write.
+    let width = usize::try_from(file.metadata()?.len()).unwrap_or(0);
+    let padding = "\n".repeat(width.saturating_sub(text.len()));
+    file.write_all_at(format!("{text}{padding}").as_bytes(), 0)?;
+    file.sync_all()
+}
+
+/// Replaces the file at `path` atomically, and moves the lock in `held` to the new file.
+fn replace(path: &Path, held: &mut File, text: &str) -> io::Result<()> {
+    let temporary = path.with_extension("id.tmp");
+    let mut file = File::create(&temporary)?;
+    // It must be held by the time that it has the name.
+    claims::lock(&file);
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    *held = file;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 fn parse(kept: (PathBuf, File), text: &str) -> Option<Identity> {
@@ -118,8 +152,8 @@ mod tests {
         let begin = |port| Identity::load_or_create(dir.path(), port).unwrap();
         let (mut first, second) = (begin(1), begin(2));
         assert_ne!(first.node, second.node);
-        first.epoch = 7;
-        first.save().unwrap();
+        first.advance(first.group, 7).unwrap();
+        first.advance(first.group, 6).unwrap();
         // Its lock goes with the new file.
         assert_ne!(begin(3).node, first.node);
         let nodes = (first.node, second.node);
@@ -134,8 +168,33 @@ mod tests {
     fn a_folder_that_cannot_be_written_stops_nobody() {
         let dir = tempfile::tempdir().unwrap();
         let mut identity = Identity::load_or_create(&dir.path().join("absent"), 1).unwrap();
-        identity.epoch = 1;
-        identity.save().unwrap();
+        identity.advance(identity.group, 1).unwrap();
+    }
+
+    #[test]
+    fn the_file_is_overwritten_if_no_other_can_be_created() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut identity = Identity::load_or_create(dir.path(), 1).unwrap();
+        fs::create_dir(dir.path().join("redoubt.id.tmp")).unwrap();
+        identity.advance(identity.group, 1_000).unwrap();
+        let group = RunId::parse(&[b'a'; 40]).unwrap();
+        identity.advance(group, 2).unwrap();
+        drop(identity);
+        let identity = Identity::load_or_create(dir.path(), 1).unwrap();
+        assert_eq!((identity.group, identity.epoch), (group, 2));
+    }
+
+    #[test]
+    fn a_failed_save_is_reported_and_changes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(NAME);
+        fs::write(&path, "").unwrap();
+        fs::create_dir(dir.path().join("redoubt.id.tmp")).unwrap();
+        let read_only = File::open(&path).unwrap();
+        let mut identity = Identity::generate(Some((path, read_only)));
+        let error = identity.advance(identity.group, 1).unwrap_err();
+        assert!(error.starts_with("Cannot save epoch 1 in ") && error.contains(NAME), "{error}");
+        assert_eq!(identity.epoch, 0);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 use base::HostPort;
 use engine::error::CommandError;
+use engine::role::RoleChange;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
@@ -67,6 +68,12 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(HostPort::new(String::from_utf8_lossy(host), port))
     };
     let alone = cx.alone.ok_or(CommandError::Internal)?;
+    let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
+    // A sentinel would select this replica again and again, and leave the group without a primary.
+    if primary.is_none() && cx.node.replication.is_replica() && !by_sentinel {
+        let prepared = cx.node.prepare_promotion(alone);
+        prepared.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+    }
     if primary.is_none() && cx.node.failure.is_there() {
         engine::recovery::accept(cx.node, alone);
     }
@@ -87,8 +94,9 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         tracing::info!("MASTER MODE enabled");
     }
     cx.effects.carry_out(cx.node);
-    let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
-    cx.node.take_order(alone, primary, !by_sentinel);
+    // Sentinel sends this in a transaction with CLIENT KILL, so that Redis never delivers the error.
+    let reports_demotion = !cx.session.executing;
+    cx.node.take_order(alone, primary, RoleChange { is_meant: !by_sentinel, reports_demotion });
     cx.reply.ok();
     Ok(())
 }

@@ -95,7 +95,7 @@ impl<'n> Worker<'n> {
     }
 
     /// Answers a command of which something is taken: BUSY if that is by a program which has run for too long. Others
-    /// are parked. A change of role, of which sentinels are in need, ends a program that has only read.
+    /// are parked. A change of role, of which sentinels are in need, kills a long script that has only read.
     #[cold]
     pub(super) fn hold_back(
         &mut self,
@@ -106,7 +106,7 @@ impl<'n> Worker<'n> {
     ) -> Outcome {
         let is_ended = taker == Taker::Program
             && self.changes_role(session, command)
-            && self.node.long_programs.kill_harmless();
+            && self.node.long_programs.make_way();
         if taker == Taker::Program
             && !is_ended
             && let Some(busy) = self.node.long_programs.refusal()
@@ -172,6 +172,7 @@ impl<'n> Worker<'n> {
         if self.look_after_held_back() {
             thread::park_timeout(GIVE_WAY);
         }
+        self.node.long_programs.give_way();
     }
 
     fn answer_errand(
@@ -235,6 +236,10 @@ impl<'n> Worker<'n> {
                     });
                 }
                 Verdict::Refuse(error) => return self.refuse(session, Some(command), &error, out),
+                // Only the event loop can forward or redirect a request to the new primary.
+                Verdict::Wait if self.followed.is_none() && self.node.is_changing_role() => {
+                    return Outcome::Parked;
+                }
                 Verdict::Wait => {
                     drop(reservation);
                     self.leave();

@@ -221,10 +221,12 @@ impl Worker<'_> {
         let mut told = std::mem::replace(&mut self.interpreter, usual).farewell();
         self.count_lua();
         told.extend_from_slice(&reply);
+        let generation = self.node.barrier.generation();
         while self.node.must_hold(session.last_write, base::clock::monotonic()) {
             thread::park_timeout(LOOK);
         }
-        if let Some(mut followed) = self.followed.take() {
+        let is_valid = generation == self.node.barrier.generation();
+        if let Some(mut followed) = self.followed.take().filter(|_| is_valid) {
             followed.console.tell(&told);
         }
     }

@@ -89,6 +89,7 @@ impl Worker<'_> {
             session.info.blocked.store(session.postponed, Ordering::Relaxed);
         }
         match verdict {
+            Verdict::Wait if let Some(end) = self.dismiss(session, command, out) => return end,
             Verdict::Pass => {}
             Verdict::Wait => return self.forward_or_park(session, command, request),
             Verdict::Refuse(error) => {

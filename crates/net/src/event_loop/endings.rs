@@ -5,7 +5,6 @@ use crate::connection::{Connection, Hold};
 use crate::listener::Listeners;
 use base::Millis;
 use engine::Session;
-use engine::gates::FILE;
 use engine::session::Blocked;
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
@@ -15,6 +14,8 @@ use std::sync::atomic::Ordering;
 const REFUSED_MS: u64 = 10_000;
 /// A connection that is to leave, and has said nothing for so long, has nothing on its way.
 const LEAVING_MS: u64 = 100;
+/// The same limit between WATCH and EXEC, where client libraries cannot reconnect transparently.
+const LEAVING_WATCHER_MS: u64 = 5_000;
 
 impl Running<'_> {
     /// The peer is gone. As in stock, what was read before is still run, unless clients are paused.
@@ -83,7 +84,7 @@ impl Running<'_> {
     /// Whether the replies that the barrier holds back from `slot` have waited for too long.
     fn waits_in_vain(&mut self, slot: usize) -> bool {
         let Some(connection) = self.slots[slot].as_mut() else { return false };
-        if !connection.dirty || self.node.shut_gates() & FILE == 0 {
+        if !connection.dirty || !self.node.append_only.refuses() {
             connection.held_since = None;
             return false;
         }
@@ -100,11 +101,14 @@ impl Running<'_> {
             let session = &connection.session;
             let last = Millis(session.info.last_interaction.load(Ordering::Relaxed));
             let exempt = session.blocked.is_some()
+                || connection.held_in.is_some()
                 || session.postponed
                 || session.monitors
                 || !session.subscriptions.is_empty();
             let idle_ms = self.now.since(last).0;
-            let leaves = session.info.leaves.load(Ordering::Relaxed) && idle_ms > LEAVING_MS;
+            let leaving_ms =
+                if session.watched.is_some() { LEAVING_WATCHER_MS } else { LEAVING_MS };
+            let leaves = session.info.leaves.load(Ordering::Relaxed) && idle_ms > leaving_ms;
             let idle = !exempt && (leaves || timeout_ms > 0 && idle_ms > timeout_ms);
             if idle {
                 tracing::debug!("Closing idle client");
@@ -169,7 +173,9 @@ impl Running<'_> {
             if let Some(mut connection) = self.slots[slot].take() {
                 // What is left is sent as far as the socket takes it, and the barrier lets it.
                 let tag = Self::tag_of(&mut connection, self.node);
-                if connection.in_flight == 0 && !self.node.must_hold(tag, now) {
+                let may_send = !self.node.must_hold(tag, now)
+                    && connection.held_in.is_none_or(|held| held == self.node.barrier.generation());
+                if connection.in_flight == 0 && may_send {
                     let _ = connection.write();
                 }
                 self.end_session(connection);

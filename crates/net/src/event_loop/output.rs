@@ -3,7 +3,7 @@
 
 use super::Running;
 use crate::connection::{Connection, Hold};
-use base::Offset;
+use base::{Millis, Offset};
 use engine::Node;
 use engine::gates::CLIENTS;
 use engine::mailbox::Message;
@@ -43,20 +43,40 @@ impl Running<'_> {
         }
     }
 
+    /// The tag of the connection's replies if the barrier holds them. `generation` was read before this call.
+    #[inline]
+    fn held_tag(
+        connection: &mut Connection,
+        node: &Node,
+        now: Millis,
+        generation: u64,
+    ) -> Option<Offset> {
+        let tag = Self::tag_of(connection, node);
+        if tag != connection.passed && !connection.dead {
+            if node.must_hold(tag, now) {
+                connection.held_in.get_or_insert(generation);
+                return Some(tag);
+            }
+            connection.passed = connection.session.last_write;
+        }
+        None
+    }
+
     /// Writes what may go; gives the least tag that was held back.
     fn write_passing(&mut self) -> Option<Offset> {
-        let mut least = None;
+        let (mut least, generation) = (None, self.node.barrier.generation());
         let mut dirty = std::mem::take(&mut self.dirty);
         for slot in dirty.drain(..) {
             let Some(connection) = self.slots[slot].as_mut() else { continue };
-            let tag = Self::tag_of(connection, self.node);
-            if tag != connection.passed && !connection.dead {
-                if self.node.must_hold(tag, self.now) {
-                    least = Some(least.map_or(tag, |least: Offset| least.min(tag)));
-                    self.dirty.push(slot);
-                    continue;
-                }
-                connection.passed = connection.session.last_write;
+            if let Some(tag) = Self::held_tag(connection, self.node, self.now, generation) {
+                least = Some(least.map_or(tag, |least: Offset| least.min(tag)));
+                self.dirty.push(slot);
+                continue;
+            }
+            if connection.held_in.take().is_some_and(|old| old != self.node.barrier.generation()) {
+                // A full sync has discarded the writes that these replies would confirm.
+                self.kill(slot);
+                continue;
             }
             connection.dirty = false;
             if connection.goes_on_once_passed() {
@@ -66,6 +86,7 @@ impl Running<'_> {
             if connection.dead {
                 continue;
             }
+            let is_corked = connection.cork_last_reply();
             let result =
                 if connection.unsent() == 0 { Ok(0) } else { self.driver.send(slot, connection) };
             let Ok(count) = result else {
@@ -83,6 +104,9 @@ impl Running<'_> {
             let blocked = connection.unsent() > 0;
             let (hold, may_be_over) = (connection.hold, connection.ended && !blocked);
             if connection.closing && !blocked {
+                if is_corked {
+                    connection.socket.end();
+                }
                 self.kill(slot);
                 continue;
             }

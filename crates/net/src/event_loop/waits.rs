@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 
 /// What CLIENT UNBLOCK with ERROR answers to whom it unblocks.
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
-/// What those who wait are told when their server becomes a replica.
+/// The error for blocked clients when a plain REPLICAOF demotes the server.
 const ROLE_CHANGED: &str = "UNBLOCKED force unblock from blocking operation, instance state changed \
                             (master -> replica?)";
 /// Milliseconds a loop sleeps while clients are paused, who are told when the pause is lifted.
@@ -197,9 +197,10 @@ impl Running<'_> {
                 continue;
             };
             if self.node.replication.is_replica() {
-                self.fail_wait(slot, ROLE_CHANGED, true);
+                let reports = self.node.replication.state().reports_demotion;
+                self.fail_wait(slot, reports.then_some(ROLE_CHANGED), true);
             } else if copies.need_file() && !self.node.settings.appendonly.get() {
-                self.fail_wait(slot, NO_FILE, false);
+                self.fail_wait(slot, Some(NO_FILE), false);
             } else if copies.are_there(&self.node.replication, &self.node.append_only, offset) {
                 self.answer_wait(slot);
             }
@@ -238,6 +239,12 @@ impl Running<'_> {
             }
         }
         let (answer, outcome) = match answer {
+            Answer::Ran(own, Outcome::Parked, _) => {
+                // The script thread has returned the request because the role is changing.
+                *session = *own;
+                connection.unread(waiting.request.request());
+                return self.go_on(slot);
+            }
             Answer::Ran(own, outcome, reply) => {
                 *session = *own;
                 (Answer::Served(reply), outcome)
@@ -256,6 +263,7 @@ impl Running<'_> {
                 self.worker.count_unserved(session, waiting, None);
                 waiting.timeout_reply()
             }
+            Answer::RoleChanged if !self.node.replication.state().reports_demotion => Vec::new(),
             Answer::Unblocked | Answer::RoleChanged => {
                 let text = if close { ROLE_CHANGED } else { UNBLOCKED };
                 self.worker.count_unserved(session, waiting, Some(text));
@@ -284,16 +292,16 @@ impl Running<'_> {
         if !with_error {
             return self.answer_wait(slot);
         }
-        self.fail_wait(slot, UNBLOCKED, false);
+        self.fail_wait(slot, Some(UNBLOCKED), false);
     }
 
-    /// Answers a connection that waits for replicas with an error.
-    fn fail_wait(&mut self, slot: usize, text: &str, close: bool) {
+    /// Ends a wait for replicas with an error, or without a reply if the connection is closed.
+    fn fail_wait(&mut self, slot: usize, error: Option<&str>, close: bool) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         connection.session.blocked = None;
         connection.closing |= close;
         self.node.replication.note_waiting(false);
-        self.answer_late(slot, |reply| reply.error(text));
+        self.answer_late(slot, |reply| error.into_iter().for_each(|text| reply.error(text)));
     }
 
     fn answer_wait(&mut self, slot: usize) {

@@ -170,3 +170,18 @@ fn a_replica_takes_over_once_it_has_what_was_written() {
         assert_eq!(own.decide(upper.as_bytes(), next.as_bytes()), expected, "{own:?} {next}");
     }
 }
+
+#[test]
+fn only_a_replication_client_with_a_reachable_address_is_promotable() {
+    for (host, port, expected) in [
+        ("10.0.0.2", 6379, true),
+        ("::1", 6379, true),
+        ("invalid.example.com", 6379, true),
+        ("cache-invalid", 6379, true),
+        ("10.0.0.2", 0, false),
+        ("paris-0.replica.invalid", 6379, false),
+        ("Reader.INVALID.", 6379, false),
+    ] {
+        assert_eq!(is_promotable(host, port), expected, "{host}:{port}");
+    }
+}

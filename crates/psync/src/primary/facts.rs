@@ -1,7 +1,8 @@
 //! What INFO, ROLE, WAIT and min-replicas-to-write want to know about the replicas.
 
-use super::{Channel, Primary, ReplicaId, State};
+use super::{Channel, Link, Primary, ReplicaId, State};
 use crate::PeerIdentity;
+use crate::failover::is_promotable;
 use base::{Millis, Offset};
 use std::fmt;
 
@@ -136,9 +137,17 @@ impl Primary {
         self.counts = SyncCounts::default();
     }
 
-    /// How many replicas are online and acknowledged `least` or more within `max_lag`: `min-replicas-to-write`.
+    /// Whether the replication client on this connection can become the primary.
+    pub fn is_promotable(&self, id: ReplicaId) -> bool {
+        self.links.get(&id).is_some_and(Link::is_promotable)
+    }
+
+    /// How many promotable replicas are online and acknowledged `least` or more within `max_lag`:
+    /// `min-replicas-to-write`.
     pub fn good_replicas(&self, now: Millis, max_lag: Millis, least: Offset) -> usize {
-        self.online().filter(|(acked, at)| *acked >= least && now.since(*at) <= max_lag).count()
+        let promotable = self.links.values().filter(|link| link.is_promotable());
+        let online = promotable.filter_map(Link::last_ack);
+        online.filter(|(acked, at)| *acked >= least && now.since(*at) <= max_lag).count()
     }
 
     /// How many replicas hold the log up to `offset`: what WAIT answers.
@@ -155,9 +164,21 @@ impl Primary {
     }
 
     fn online(&self) -> impl Iterator<Item = (Offset, Millis)> {
-        self.links.values().filter_map(|link| match link.state {
+        self.links.values().filter_map(Link::last_ack)
+    }
+}
+
+impl Link {
+    /// The offset and time of the last acknowledgement, if the replica is online.
+    fn last_ack(&self) -> Option<(Offset, Millis)> {
+        match self.state {
             State::Online { acked, acked_at } => Some((acked, acked_at)),
             _ => None,
-        })
+        }
+    }
+
+    fn is_promotable(&self) -> bool {
+        let facts = &self.facts;
+        is_promotable(facts.announced_ip.as_ref().unwrap_or(&facts.ip), facts.port)
     }
 }

@@ -46,6 +46,9 @@ fn counts_acknowledgements() {
     let acked = |primary: &Primary| [0, 1, 2, 3, 4].map(|n| primary.acked(n).map(|o| o.0));
     assert_eq!(acked(&primary), [None, Some(300), Some(200), Some(100), None]);
     ack(&mut primary, 2500, 1, "1000");
+    assert_eq!(primary.good_replicas(Millis(2500), Millis(1000), Offset(0)), 0, "no port");
+    let port = [&b"listening-port"[..], b"6380"];
+    primary.handle_replconf(Millis(2500), ReplicaId(1), "10.0.0.1", &port, END);
     assert_eq!(primary.count_acked(Offset(300)), 2);
     // Back, negative, beyond the log, beyond all bounds, no number: nothing moves.
     for told in ["5", "-7", "1001", "9223372036854775807", "99999999999999999999", "x"] {

@@ -10,7 +10,6 @@ mod loading;
 mod stream;
 
 use super::{Shared, log_line, settings, sums};
-use crate::identity::Identity;
 use crate::wake::{self, Ready};
 use base::{HostPort, Millis, Offset, RunId};
 use connection::{Connection, Served};
@@ -52,7 +51,8 @@ struct Inbound<'n> {
     shared: &'n Arc<Shared>,
     node: &'n Node,
     machine: Replica,
-    identity: Identity,
+    /// When to retry saving the identity, after a failure.
+    save_identity_at: Option<Millis>,
     /// The turn in which the machine follows whom it follows.
     turn: u64,
     connection: Option<Connection>,
@@ -72,7 +72,7 @@ struct Inbound<'n> {
 }
 
 /// The thread's body.
-pub(super) fn run(shared: &Arc<Shared>, identity: Identity) {
+pub(super) fn run(shared: &Arc<Shared>) {
     let node = &*shared.node;
     let Some(worker) = Worker::new(node) else {
         tracing::error!("no seat is left for the link to the primary");
@@ -82,7 +82,7 @@ pub(super) fn run(shared: &Arc<Shared>, identity: Identity) {
         shared,
         node,
         machine: Replica::new(settings::of_replica(node)),
-        identity,
+        save_identity_at: None,
         turn: 0,
         connection: None,
         snapshot_connection: None,
@@ -101,6 +101,9 @@ pub(super) fn run(shared: &Arc<Shared>, identity: Identity) {
         let now = base::clock::monotonic();
         if inbound.machine.poll_timeout().is_some_and(|at| at <= now) {
             inbound.machine.handle_timeout(now);
+        }
+        if inbound.save_identity_at.is_some_and(|at| at <= now) {
+            inbound.keep_identity();
         }
         inbound.tell_durable(now);
         if !node.is_full() {
@@ -156,14 +159,11 @@ impl Inbound<'_> {
         // What the old primary has sent is seen to be overtaken only in the old turn.
         self.perform();
         self.turn = turn;
-        let (history, epoch, ever_synced, is_meant) = {
+        let (history, ever_synced, is_meant) = {
             let state = self.node.replication.state();
-            (state.history, state.epoch, state.link.ever_synced, state.is_meant)
+            (state.history, state.link.ever_synced, state.is_meant)
         };
-        if self.identity.epoch != epoch {
-            self.identity.epoch = epoch;
-            self.keep_identity();
-        }
+        self.keep_identity();
         self.machine.set_settings(settings::of_replica(self.node));
         let Some(primary) = primary else {
             self.machine.unfollow();
@@ -227,8 +227,10 @@ impl Inbound<'_> {
                 }
                 Action::DisconnectForSnapshot => self.end_snapshot_connection(),
                 Action::Persist { epoch } => {
-                    self.identity.epoch = epoch;
-                    self.node.replication.state().epoch = epoch;
+                    let mut state = self.node.replication.state();
+                    // A promotion may have raised it since.
+                    state.epoch = state.epoch.max(epoch);
+                    drop(state);
                     self.keep_identity();
                 }
                 Action::StartSnapshot { replid, offset, .. } => {
@@ -377,7 +379,6 @@ impl Inbound<'_> {
             self.node.replication.set_stream_db(stream_db);
             self.node.log.retain(settings::backlog_bytes(self.node));
             (state.group, state.epoch) = (joined.group, joined.epoch);
-            (self.identity.group, self.identity.epoch) = (joined.group, joined.epoch);
         }
         self.node.changes.fetch_add(keys.max(1), Ordering::AcqRel);
         drop(alone);
@@ -396,9 +397,11 @@ impl Inbound<'_> {
     }
 
     fn keep_identity(&mut self) {
-        if let Err(error) = self.identity.save() {
-            tracing::error!("cannot keep the node's identity: {error}");
+        let failure = self.shared.save_identity(self.node.identity()).err();
+        if let Some(error) = failure.as_ref().filter(|_| self.save_identity_at.is_none()) {
+            tracing::error!("{error}. Retrying every second");
         }
+        self.save_identity_at = failure.map(|_| base::clock::monotonic() + SLEEP_MS_MAX);
     }
 
     /// Tells the node what is known of the link.

@@ -70,6 +70,8 @@ impl<T> Inbox<T> {
 /// What the threads of the driver share.
 struct Shared {
     node: Arc<Node>,
+    /// The group and epoch that are on disk.
+    identity: Mutex<Identity>,
     /// Counts role changes; see the head of this file.
     turn: AtomicU64,
     stopping: AtomicBool,
@@ -84,11 +86,12 @@ struct Shared {
 }
 
 impl Shared {
-    fn new(node: Arc<Node>) -> io::Result<Shared> {
+    fn new(node: Arc<Node>, identity: Identity) -> io::Result<Shared> {
         let told = node.replication.state().history;
         let disk_backlog = Arc::new(DiskBacklog::new(Arc::clone(&node)));
         Ok(Shared {
             node,
+            identity: Mutex::new(Rank::Leaf, identity),
             turn: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             still_until: AtomicU64::new(0),
@@ -98,6 +101,10 @@ impl Shared {
             disk_backlog,
             link_client: AtomicU64::new(0),
         })
+    }
+
+    fn save_identity(&self, identity: psync::Identity) -> Result<(), String> {
+        self.identity.lock().advance(identity.group, identity.epoch)
     }
 
     /// Stops the process until SIGCONT, if a test has asked for that (DEBUG PAUSE-AFTER-FORK).
@@ -138,12 +145,12 @@ impl fmt::Debug for Handle {
 /// Those of starting threads.
 pub(crate) fn start(node: Arc<Node>, identity: Identity) -> io::Result<Handle> {
     prepare_history(&node, &identity);
-    let shared = Arc::new(Shared::new(node)?);
+    let shared = Arc::new(Shared::new(node, identity)?);
     let by_wait = Arc::clone(&shared);
     shared.node.replication.set_nudge(Box::new(move || by_wait.outbound.wake.wake()));
     let by_file = Arc::clone(&shared);
     shared.node.append_only.set_nudge(Box::new(move || by_file.inbound.wake.wake()));
-    let link = spawn("repl-link", &shared, move |shared| inbound::run(shared, identity))?;
+    let link = spawn("repl-link", &shared, inbound::run)?;
     let replicas = spawn("repl-replicas", &shared, outbound::run)?;
     let threads = Mutex::new(Rank::Leaf, vec![link, replicas]);
     Ok(Handle { shared, threads })
@@ -185,6 +192,11 @@ impl Handle {
         let turn = self.shared.turn.fetch_add(1, Ordering::AcqRel) + 1;
         self.shared.inbound.send(inbound::Message::Follow(primary, turn));
         self.shared.outbound.wake.wake();
+    }
+
+    /// Makes the node's group and epoch durable.
+    pub(crate) fn save_identity(&self, identity: psync::Identity) -> Result<(), String> {
+        self.shared.save_identity(identity)
     }
 
     /// Hands what was written to the replicas.

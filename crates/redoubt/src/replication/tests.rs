@@ -413,7 +413,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
 /// A raw connection that says what a replica says.
 fn raw_replica(primary: &Server) -> BufReader<TcpStream> {
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
-    let hello = "REPLCONF capa eof capa psync2\r\nPSYNC ? -1\r\n";
+    let hello = "REPLCONF listening-port 1 capa eof capa psync2\r\nPSYNC ? -1\r\n";
     socket.write_all(hello.as_bytes()).unwrap();
     let mut reader = BufReader::new(socket);
     let mut line = String::new();

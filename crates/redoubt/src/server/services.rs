@@ -69,6 +69,10 @@ impl Services for ServerServices {
         }
     }
 
+    fn save_identity(&self, identity: psync::Identity) -> Result<(), String> {
+        self.replication.get().map_or(Ok(()), |replication| replication.save_identity(identity))
+    }
+
     fn hand_over(&self) {
         if let Some(replication) = self.replication.get() {
             replication.hand_over();

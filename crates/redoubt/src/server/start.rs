@@ -211,8 +211,7 @@ fn take_up(
     let is_restored = !follows && found.head().is_restored;
     if is_restored {
         // Replicas and sentinels know by that that what they have, however much it is, is to be replaced.
-        identity.epoch += 1;
-        identity.save().map_err(|error| format!("cannot keep the node's id: {error}"))?;
+        identity.advance(identity.group, identity.epoch + 1)?;
     }
     let tail = found.load(node, follows)?;
     if is_restored {

@@ -6,11 +6,11 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-fn ok() -> Value {
+pub fn ok() -> Value {
     Value::Simple("OK".into())
 }
 
-fn role(server: &Server) -> String {
+pub fn role(server: &Server) -> String {
     let Value::Array(words) = server.connect().call(&["role"]) else { panic!("ROLE") };
     String::from_utf8(words[0].as_bytes().unwrap().to_vec()).unwrap()
 }
@@ -26,12 +26,12 @@ fn state(server: &Server) -> String {
     state.unwrap().to_owned()
 }
 
-fn wait_for_state(server: &Server, expected: &str) {
+pub fn wait_for_state(server: &Server, expected: &str) {
     wait_until(|| state(server) == expected, || format!("{} is not {expected}", state(server)));
 }
 
 /// A primary and its replica, which is online.
-fn pair(of_replica: &[&str]) -> (Server, Server) {
+pub fn pair(of_replica: &[&str]) -> (Server, Server) {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
     let options = [&["--replicaof", "127.0.0.1", &port], of_replica].concat();
@@ -107,7 +107,7 @@ fn the_role_moves_and_no_write_is_lost() {
 }
 
 #[test]
-fn who_waits_is_told_that_the_role_has_changed() {
+fn a_forced_failover_disconnects_blocked_clients_before_the_target_replies() {
     let (primary, replica) = pair(&[]);
     let (mut pops, mut waits) = (primary.connect(), primary.connect());
     pops.send(b"BLPOP list 0\r\n");
@@ -119,10 +119,7 @@ fn who_waits_is_told_that_the_role_has_changed() {
     let port = replica.port.to_string();
     let words = ["failover", "to", "127.0.0.1", &port, "timeout", "1", "force"];
     assert_eq!(primary.connect().call(&words), ok());
-    let told = "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> \
-                replica?)\r\n";
-    assert_eq!(String::from_utf8_lossy(&pops.rest()), told);
-    assert_eq!(String::from_utf8_lossy(&waits.rest()), told);
+    assert!(pops.rest().is_empty() && waits.rest().is_empty());
     // Nobody is the primary until the other one answers.
     assert_eq!((role(&primary), state(&primary)), ("slave".into(), "failover-in-progress".into()));
     replica.signal("CONT");

@@ -42,6 +42,7 @@ mod settings;
 mod starts;
 mod stops;
 mod supervised;
+mod switchover;
 mod syncs;
 mod tls;
 mod together;

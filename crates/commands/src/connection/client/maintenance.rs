@@ -1,7 +1,7 @@
 //! `CLIENT MAINT_NOTIFICATIONS`: whether the connection is told when the role of its server moves.
 //!
 //! Clients ask for this by themselves, and for an address by which they reach the new primary. A server knows one address
-//! of each other, the one that it announces, and gives that whatever kind is asked for.
+//! of each other, the one that it announces, and sends it if the client can use it (`engine::maintenance`).
 //!
 //! Source: Redis documentation, "Smart client handoffs"; the requests of redis-py 8.2, go-redis 9.24 and ioredis 6.2.
 
@@ -50,6 +50,8 @@ fn maint_notifications(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
         }
         if kind.eq_ignore_ascii_case(b"none") {
             wish = Wish::NoEndpoint;
+        } else if kind.to_ascii_lowercase().starts_with(b"external") {
+            wish = Wish::ExternalEndpoint;
         }
     }
     if args.left() > 0 {
@@ -85,7 +87,8 @@ mod tests {
             ("ON MOVING-ENDPOINT-TYPE none", "+OK\r\n", Wish::NoEndpoint),
             ("on", "+OK\r\n", Wish::Endpoint),
             ("off", "+OK\r\n", Wish::None),
-            ("on moving-endpoint-type external-fqdn", "+OK\r\n", Wish::Endpoint),
+            ("on moving-endpoint-type external-fqdn", "+OK\r\n", Wish::ExternalEndpoint),
+            ("on moving-endpoint-type internal-fqdn", "+OK\r\n", Wish::Endpoint),
             ("on moving-endpoint-type somewhere", syntax, Wish::Endpoint),
             ("on and on", syntax, Wish::Endpoint),
             ("off moving-endpoint-type none", syntax, Wish::Endpoint),

@@ -70,6 +70,10 @@ impl Outbound<'_> {
             // Its role has changed meanwhile.
             return refused;
         }
+        if let Err(error) = self.node.prepare_promotion(&alone) {
+            tracing::error!("{error}. Rejecting the failover request");
+            return TakeOver::Refused("ERR Cannot save the new epoch; see the log of the replica.");
+        }
         self.node.change_role(&alone, None);
         drop(alone);
         let from = self.node.clients.get(client).map(|info| info.address.clone());

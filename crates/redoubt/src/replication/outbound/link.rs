@@ -30,6 +30,8 @@ const INPUT_BYTES_MAX: usize = 64 << 10;
 pub(super) struct ReplicaLink {
     pub(super) info: Arc<ClientInfo>,
     pub(super) ip: String,
+    /// The replica can become the primary. Set when its stream starts.
+    pub(super) is_promotable: bool,
     link: Link,
     parser: Parser,
     arguments: Arguments,
@@ -64,6 +66,7 @@ impl ReplicaLink {
         ReplicaLink {
             info,
             ip,
+            is_promotable: false,
             link: Link::new(socket),
             parser: Parser::new(),
             arguments: Arguments::new(),
@@ -188,10 +191,10 @@ impl ReplicaLink {
         now.since(since).0 > limits.soft_seconds * 1000
     }
 
-    /// Up to where the kernel has been handed the log, if the replica keeps up: it takes what it is
+    /// Up to where the kernel has been handed the log, if the replica is promotable and keeps up: it takes what it is
     /// sent, and little is left to be sent.
     pub(super) fn handed(&self) -> Option<Offset> {
-        let stream = self.stream.as_ref().filter(|_| self.wants_log())?;
+        let stream = self.stream.as_ref().filter(|_| self.is_promotable && self.wants_log())?;
         (stream.lag() <= KEEPS_UP_BYTES).then(|| stream.position())
     }
 

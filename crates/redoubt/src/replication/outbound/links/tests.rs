@@ -1,6 +1,7 @@
 //! Handing over, with nobody else there who could.
 
 use super::*;
+use crate::identity::Identity;
 use base::RunId;
 use base::random::Random;
 use conf::Settings;
@@ -14,12 +15,16 @@ use std::thread;
 fn lonely() -> Shared {
     let all = commands::all();
     let node = Node::new(Arc::new(Settings::default()), None, &all, &[], 1, None);
-    Shared::new(Arc::new(node)).unwrap()
+    Shared::new(Arc::new(node), Identity::generate(None)).unwrap()
 }
 
 impl Shared {
     /// A replica that has everything, and its other end.
     fn with_replica(&self) -> UnixStream {
+        self.with_replication_client(true)
+    }
+
+    fn with_replication_client(&self, is_promotable: bool) -> UnixStream {
         let (ours, theirs) = UnixStream::pair().unwrap();
         theirs.set_nonblocking(true).unwrap();
         ours.set_nonblocking(true).unwrap();
@@ -28,6 +33,7 @@ impl Shared {
         let socket = OwnedFd::from(ours).into();
         let mut link = ReplicaLink::new(&self.node, info, socket, Vec::new());
         link.stream = Some(self.node.log.reader(self.node.log.end()).unwrap().into());
+        link.is_promotable = is_promotable;
         self.replicas.insert(client, link);
         theirs
     }
@@ -72,6 +78,28 @@ fn received(replica: &mut UnixStream) -> Vec<u8> {
     // The end of what there is: an error, since the socket does not wait.
     let _ = replica.read_to_end(&mut bytes);
     bytes
+}
+
+#[test]
+fn a_backup_neither_holds_nor_releases_replies() {
+    let shared = lonely();
+    let mut backup = shared.with_replication_client(false);
+    assert_eq!(shared.write(b"1"), received(&mut backup));
+    assert!(!shared.node.barrier.must_hold(Offset(u64::MAX), Millis(0)), "no watermark is set");
+
+    // The replica still has part of the log to read when the backup has been sent all of it.
+    let _replica = shared.with_replica();
+    shared.send_all();
+    write_beside_another(&shared);
+    let mut links = shared.replicas.links();
+    let link = links.by_client.values_mut().find(|link| !link.is_promotable).unwrap();
+    link.fill().unwrap();
+    link.write().unwrap();
+    links.publish(&shared.node, &[]);
+    drop(links);
+    assert!(!received(&mut backup).is_empty() && shared.holds_replies());
+    shared.send_all();
+    assert!(!shared.holds_replies());
 }
 
 #[test]

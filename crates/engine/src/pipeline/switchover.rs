@@ -1,0 +1,41 @@
+//! Requests that a demoted primary cannot forward: blocking commands, and transactions that watch keys.
+//!
+//! They are parked until the sentinels report the new primary. Then the connection is closed, and the client library
+//! queries Sentinel. A watching transaction is first aborted as if a key had changed, which every such client handles by
+//! retrying. Without that reply, redis-py reconnects to this node for `UNWATCH` and never queries Sentinel again.
+
+use super::worker::Worker;
+use crate::command::Registered;
+use crate::context::Outcome;
+use crate::failover::SETTLED_AFTER;
+use crate::session::Session;
+use crate::transaction;
+use resp::reply::Writer;
+use spec::Flag;
+use std::sync::atomic::Ordering;
+
+impl Worker<'_> {
+    /// Ends the connection of a request that has to wait, if it cannot be forwarded and the new primary is announced.
+    #[cold]
+    pub(super) fn dismiss(
+        &mut self,
+        session: &mut Session,
+        command: &Registered,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let (node, now) = (self.node, base::clock::monotonic());
+        let is_watching = command.flags.has(Flag::RunsQueued) && session.watched.is_some();
+        let is_announced = session.info.leaves.load(Ordering::Relaxed)
+            || node.pause.is_settling(now) && !node.pause.is_settling(now + SETTLED_AFTER);
+        if !is_announced || !(is_watching || command.flags.has(Flag::Blocking)) {
+            return None;
+        }
+        if is_watching {
+            transaction::take_queue(session);
+            transaction::unwatch(node, session);
+            Writer::new(out, session.protocol).null_array();
+        }
+        session.info.leaves.store(true, Ordering::Relaxed);
+        Some(Outcome::Close)
+    }
+}
