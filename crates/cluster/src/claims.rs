@@ -16,7 +16,13 @@ impl Cluster {
     pub(crate) fn hear_role(&mut self, now: Millis, id: NodeId, header: &Header) {
         let role = header.primary.map_or(Role::Primary, |primary| Role::Replica(Some(primary)));
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        if peer.role != role {
+        // A header from before the sender's promotion can arrive late on its other connection. It attributes the sender's
+        // slots to the former primary, under a lower epoch. Accepting it would leave those slots without an owner.
+        let predates_promotion = header.primary.is_some()
+            && header.marks.has(Marks::MOVES)
+            && header.epoch < peer.epoch
+            && header.slots.meets(&peer.slots);
+        if peer.role != role && !predates_promotion {
             let before = std::mem::replace(&mut peer.role, role);
             let slots = std::mem::take(&mut peer.slots);
             self.bequeath(header.primary, &slots.and(&header.slots));

@@ -109,6 +109,22 @@ fn a_replica_takes_the_place_of_a_dead_primary() {
 }
 
 #[test]
+fn a_late_header_does_not_undo_a_promotion() {
+    for command in ["failover", "failover force", "failover takeover"] {
+        let mut net = Net::cluster(3, 3);
+        let (promoted, as_replica) = (net.id(3), net.machine(3).header());
+        net.ok(3, command);
+        net.wait(4_000, |net| net.machine(0).followed().is_some());
+        net.run(1_000);
+        let now = net.now;
+        for host in [0, 1] {
+            net.machine(host).hear_role(now, promoted, &as_replica);
+        }
+        assert!(agree(&mut net, &[3, 0, 1]), "{command}");
+    }
+}
+
+#[test]
 fn a_replica_that_missed_its_primarys_last_epoch_takes_its_place() {
     let mut net = Net::cluster(3, 3);
     net.cut.insert((0, 3));
