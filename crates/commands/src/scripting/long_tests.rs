@@ -91,7 +91,7 @@ fn others_go_on_and_what_it_has_is_busy() {
 /// Sentinels do not wait until somebody has killed it.
 #[test]
 fn a_change_of_role_ends_a_program_that_only_reads() {
-    let mut server = Server::new();
+    let (mut server, started) = (Server::new(), base::clock::monotonic());
     let session = begin(&mut server, &["eval", "while true do end", "0"]);
     server.line("multi");
     server.line("replicaof 127.0.0.1 1");
@@ -99,6 +99,11 @@ fn a_change_of_role_ends_a_program_that_only_reads() {
         thread::yield_now();
     }
     assert!(server.node().replication.is_replica());
+    let waited = base::clock::monotonic().since(started).0;
+    assert!(
+        waited >= 500,
+        "a short script must not fail, but this one was killed after {waited} ms"
+    );
     let answer = end(&mut server, session);
     assert!(answer.starts_with("-ERR Script killed by user with SCRIPT KILL..."), "{answer}");
 }

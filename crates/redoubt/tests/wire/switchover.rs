@@ -143,11 +143,11 @@ fn produce(server: &Server, batch: &[&[&str]], started: &AtomicUsize, stop: &Ato
 
 #[test]
 fn scripts_that_wait_for_the_script_thread_run_once_on_the_new_primary() {
-    // Each of these needs the script thread, so its queue is never empty.
-    let slow = format!("for i = 1, 500000 do end {INCREMENT}");
+    // Each of these needs the script thread, so its queue is never empty. A script that has written is never killed.
+    let slow = "local n = redis.call('incr', KEYS[1]) for i = 1, 50000 do end return n";
     let flagged = format!("#!lua\n{slow}");
     let batches: [&[&[&str]]; 3] = [
-        &[&["eval", &slow, "1", "n"]],
+        &[&["eval", slow, "1", "n"]],
         &[&["eval", &flagged, "1", "n"]],
         &[&["multi"], &["eval", INCREMENT, "1", "n"], &["exec"]],
     ];
