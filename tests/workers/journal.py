@@ -38,7 +38,7 @@ def produce(enqueue: Callable[[int], object], interval_s: float, backlog_max: in
         try:
             enqueue(number)
         except Exception as error:  # noqa: BLE001 - the suite reports every error that reaches the application
-            record("errors", repr(error))
+            record("errors", f"{type(error).__name__}: {error}")
         else:
             record("accepted", number)
             accepted.append(number)
