@@ -12,9 +12,11 @@
 
 use crate::args::{OwnedRequest, Request};
 use crate::client::ClientInfo;
+use crate::command::CommandTable;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use resp::reply::{Protocol, Writer};
+use spec::Flag;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -104,6 +106,12 @@ impl Waiting {
     /// The same, of a command that has run.
     pub(crate) fn for_answer(self) -> Waiting {
         Waiting { has_run: true, ..self }
+    }
+
+    /// Whether the client only waits for another thread or node to execute its command, such as a script or MIGRATE.
+    /// A blocking command is excluded even if it was forwarded: it may wait forever, and must end with its connection.
+    pub fn is_executing(&self, table: &CommandTable) -> bool {
+        self.keys.is_empty() && !table.at(self.command).flags.has(Flag::Blocking)
     }
 
     /// Monotonic time at which its request is to be run although nothing has changed.

@@ -47,6 +47,9 @@ pub(crate) enum Hold {
     Parked,
     /// A reply comes later.
     Blocked,
+    /// Another thread or node executes its command. Redis executes these commands synchronously, so the end of input
+    /// cancels neither the command nor the requests after it.
+    Executing,
     /// It has said enough for a turn: it goes on when that is written, as far as its socket takes it.
     Writing,
 }

@@ -27,10 +27,12 @@ impl Running<'_> {
         if !has_replies && !self.is_left_to_run(slot) {
             return self.kill(slot);
         }
-        self.stop_waiting(slot);
         let Some(connection) = self.slots[slot].as_mut() else { return };
         connection.ended = true;
         let (wants_write, hold) = (connection.interest.1, connection.hold);
+        if hold != Hold::Executing {
+            self.stop_waiting(slot);
+        }
         self.watch(slot, wants_write);
         if hold == Hold::Writing && !has_replies {
             // What it waited to have written has been given up.
@@ -44,6 +46,7 @@ impl Running<'_> {
             Hold::None => connection.queued && !connection.closing,
             Hold::Parked => !self.node.pause.is_running(self.now),
             Hold::Writing => !connection.closing,
+            Hold::Executing => true,
             Hold::Blocked => false,
         })
     }

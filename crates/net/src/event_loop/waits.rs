@@ -94,7 +94,7 @@ impl Running<'_> {
                 }
                 self.look_in_time(slot);
             }
-            Hold::Writing | Hold::None => {}
+            Hold::Executing | Hold::Writing | Hold::None => {}
         }
     }
 

@@ -195,6 +195,10 @@ impl Running<'_> {
         }
         let Some(mut connection) = self.slots[slot].as_mut() else { return };
         let waits_for_key = matches!(connection.session.blocked, Some(Blocked::Keys(_)));
+        let is_executing = matches!(
+            &connection.session.blocked,
+            Some(Blocked::Keys(waiting)) if waiting.is_executing(&self.node.table)
+        );
         let waits_for_copies = matches!(connection.session.blocked, Some(Blocked::Replicas { .. }));
         if matches!(outcome, Outcome::Blocked) && waits_for_copies {
             // Before anything ends it, which counts it out.
@@ -223,6 +227,7 @@ impl Running<'_> {
         }
         self.mark_dirty(slot);
         match outcome {
+            Outcome::Blocked if is_executing => self.hold(slot, Hold::Executing),
             Outcome::Blocked => {
                 if !waits_for_key {
                     // What it waits for may have come before anybody knew that it waits.

@@ -103,3 +103,72 @@ fn wait_answers_when_its_time_is_over() {
     let took = base::clock::monotonic().since(began).0;
     assert!((140..5_000).contains(&took), "{took} ms");
 }
+
+/// Pipelines whose commands run on the script thread. Each increments `n` once and gets the given reply.
+fn script_thread_requests() -> [(Vec<u8>, &'static str); 4] {
+    // PUBLISH cannot be rolled back, and the loop takes longer than a speculative run may.
+    let publishes = "redis.call('incr', 'n') return redis.call('publish', 'c', 'm')";
+    let spins =
+        "redis.call('incr', 'n') local t = os.clock() while os.clock() - t < 0.003 do end return 0";
+    let queued = request(&["eval", "redis.call('incr', 'n') return 0", "0"]);
+    [
+        (request(&["eval", publishes, "0"]), ":0\r\n"),
+        (request(&["eval", spins, "0"]), ":0\r\n"),
+        (request(&["fcall", "f", "0"]), ":0\r\n"),
+        ([b"MULTI\r\n", &queued[..], b"EXEC\r\n"].concat(), "+OK\r\n+QUEUED\r\n*1\r\n:0\r\n"),
+    ]
+}
+
+fn server_with_function() -> Server {
+    let server = Server::start(&[]);
+    let library = "#!lua name=l\nredis.register_function('f', function() \
+                   redis.call('incr', 'n') return redis.call('publish', 'c', 'm') end)";
+    assert_eq!(server.connect().call(&["function", "load", library]), Value::Bulk(b"l".to_vec()));
+    server
+}
+
+#[test]
+fn a_half_closed_client_gets_the_replies_after_a_script() {
+    let server = server_with_function();
+    for (requests, reply) in script_thread_requests() {
+        let mut client = server.connect();
+        client.send(&[&requests.repeat(20), &b"GETDEL n\r\n"[..]].concat());
+        client.end_sending();
+        assert_eq!(String::from_utf8(client.rest()).unwrap(), reply.repeat(20) + "$2\r\n20\r\n");
+    }
+}
+
+#[test]
+fn the_requests_after_a_script_run_although_the_client_has_closed() {
+    let server = server_with_function();
+    let mut control = server.connect();
+    for (requests, _) in script_thread_requests() {
+        let mut client = server.connect();
+        client.send(&[&requests.repeat(20), &b"RPUSH done 1\r\n"[..]].concat());
+        drop(client);
+        assert!(control.call(&["blpop", "done", "20"]).as_array().is_some());
+        assert_eq!(control.call(&["getdel", "n"]), Value::Bulk(b"20".to_vec()));
+    }
+    server.wait_for_info("connected_clients", 2);
+}
+
+#[test]
+fn a_blocking_command_after_a_script_ends_with_the_input() {
+    let server = server_with_function();
+    let mut client = server.connect();
+    client.send(b"FCALL f 0\r\nBLPOP list 0\r\nINCR n\r\n");
+    client.end_sending();
+    assert_eq!(client.rest(), b":0\r\n");
+    let replies = server.connect().raw(b"RPUSH list a\r\nLLEN list\r\nGET n\r\nQUIT\r\n");
+    assert_eq!(replies, b":1\r\n:1\r\n$1\r\n1\r\n+OK\r\n");
+}
+
+#[test]
+fn a_half_closed_client_gets_the_replies_after_migrate() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let migrate = format!("SET k v\r\nMIGRATE 127.0.0.1 {} k 0 20000 REPLACE\r\n", target.port);
+    let mut client = source.connect();
+    client.send(migrate.repeat(10).as_bytes());
+    client.end_sending();
+    assert_eq!(client.rest(), b"+OK\r\n".repeat(20));
+}
