@@ -231,6 +231,8 @@ pub const CHANGES: &[Change] = &[
         "  if (l >= 32) h = redoubt_hash(str, l);\n  \
            else for (l1=l; l1>=step; l1-=step)  /* compute hash */\n",
     ),
+    // `[[` inside a long string or comment is ordinary text, as in Redis and in Lua 5.2.
+    change("luaconf.h", "#define LUA_COMPAT_LSTR\t\t1\n", ""),
     // Two hundred nested calls with a buffer each fit the stack of a thread.
     change("luaconf.h", "#define LUAL_BUFFERSIZE\t\tBUFSIZ", "#define LUAL_BUFFERSIZE\t\t1024"),
     // Patterns: nesting has a limit, and a long match asks the hook as instructions do.
