@@ -162,3 +162,20 @@ fn what_is_behind_a_long_program_waits_for_it() {
     client.send(&all);
     client.expect(b"$4\r\ndone\r\n$1\r\n1\r\n");
 }
+
+/// Source: Redis 8.8 and Valkey 9.1, where TIME advances after `busy-reply-threshold`.
+#[test]
+fn a_script_that_polls_time_finishes() {
+    let server = Server::start(&THRESHOLD);
+    let mut client = server.connect();
+    let polls = "local function now() local t = redis.call('time') return t[1] * 1e6 + t[2] end \
+                 local deadline = now() + 20000 redis.call('incr', 'n') \
+                 repeat until now() > deadline return 1";
+    assert_eq!(client.call(&["eval", polls, "0"]), Value::Integer(1));
+    let library = format!("#!lua name=l\nredis.register_function('f', function() {polls} end)");
+    client.call(&["function", "load", &library]);
+    assert_eq!(client.call(&["fcall", "f", "0"]), Value::Integer(1));
+    client.send(&[b"MULTI\r\n", &request(&["eval", polls, "0"])[..], b"EXEC\r\n"].concat());
+    client.expect(b"+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
+    assert_eq!(client.call(&["get", "n"]), Value::Bulk(b"3".to_vec()));
+}
