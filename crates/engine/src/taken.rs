@@ -103,6 +103,11 @@ impl Taken {
             && self.shards.get(word).is_some_and(|word| word.load(Ordering::Acquire) & bit != 0)
     }
 
+    /// Whether the running script has reserved any shard.
+    pub(crate) fn holds_any(&self) -> bool {
+        self.count.load(Ordering::Acquire) & PROGRAM != 0
+    }
+
     /// Whether a program has taken all shards.
     pub(crate) fn holds_all(&self) -> bool {
         self.shards.iter().all(|word| word.load(Ordering::Acquire) == u64::MAX)

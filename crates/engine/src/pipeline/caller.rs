@@ -11,14 +11,20 @@ use crate::gates::{Case, Verdict};
 use crate::interpreter::{self, Program};
 use crate::keys::Place;
 use crate::long_programs::{Running, Shown};
-use crate::node::Node;
 use crate::slots::{Reach, told_to_program};
 use acl::{Context, Denial, Entry};
+use base::Millis;
+use cluster::Redirect;
 use resp::reply::Writer;
 use scripting::{Heard, Host, Level, Targets, Words};
 use spec::Flag;
 use std::sync::atomic::Ordering;
 use std::thread;
+
+/// The error of a script that was killed before it wrote.
+pub(super) const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
+/// How long a script waits for a slot that is changing owner. The change normally takes a few milliseconds.
+const SLOT_WAIT_MAX: Millis = Millis(2_000);
 
 /// Why a program ends before its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,7 +130,7 @@ impl Caller<'_, '_> {
             });
         }
         if node.slots.is_on() && !self.call.session.follows {
-            self.await_slots(command, request);
+            self.await_slots(command, request)?;
             let case = Case { node, session: self.call.session, command, request };
             node.slots.admit_call(&case, &mut self.reach)?;
         } else if node.examines_for_cluster() && !self.reach.takes(command, request) {
@@ -143,16 +149,37 @@ impl Caller<'_, '_> {
         Ok(())
     }
 
-    /// Waits until it is clear whose the slots are of the keys that `command` names, if the program has the time. On trial
-    /// it does not come to them: see [`Caller::reach`].
-    fn await_slots(&mut self, command: &Registered, request: Request<'_>) {
-        let worker = &mut *self.call.worker;
-        let holds = |node: &Node| node.slots.hold_any(command.keys(request).map(|(_, key)| key));
-        while self.call.program.is_some() && holds(worker.node) {
-            worker.seat.leave();
-            thread::park_timeout(LOOK);
-            worker.seat.enter();
+    /// Waits while a key of `command` is in a slot that is changing owner. A speculative run does not wait; it restarts on
+    /// the script thread (see [`Caller::reach`]).
+    ///
+    /// The migration may need a shard that the script has reserved, so a script with reservations never waits. It may also
+    /// depend on a node that has failed, so the wait is limited.
+    ///
+    /// # Errors
+    /// The script cannot wait, or was killed: the key counts as not local.
+    fn await_slots(
+        &mut self,
+        command: &Registered,
+        request: Request<'_>,
+    ) -> Result<(), CommandError> {
+        let node = self.call.worker.node;
+        let is_held = || node.slots.hold_any(command.keys(request).map(|(_, key)| key));
+        if self.call.program.is_none() || !is_held() {
+            return Ok(());
         }
+        let deadline = base::clock::monotonic() + SLOT_WAIT_MAX;
+        while is_held() {
+            if self.must_stop() {
+                return Err(CommandError::text(KILLED));
+            }
+            if node.taken.holds_any() || base::clock::monotonic() > deadline {
+                return Err(told_to_program(&CommandError::Redirect(Redirect::TryAgain)));
+            }
+            self.call.worker.seat.leave();
+            thread::park_timeout(LOOK);
+            self.call.worker.seat.enter();
+        }
+        Ok(())
     }
 
     /// Whether the user may call `command`.

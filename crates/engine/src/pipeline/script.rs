@@ -11,7 +11,7 @@
 use super::Prepared;
 use super::aside::TRIAL_US_MAX;
 use super::call::Call;
-use super::caller::{Caller, End};
+use super::caller::{Caller, End, KILLED};
 use super::worker::Worker;
 use crate::args::{Args, Request};
 use crate::command::Registered;
@@ -31,9 +31,6 @@ use scripting::Flags;
 use spec::Flag;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
-
-/// What a program is told that was ended before it could write.
-const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
 
 /// Room for the replies of most commands.
 const REPLY_ROOM: usize = 256;

@@ -226,8 +226,9 @@ impl Mover<'_> {
 
     /// Lets clients of the slots wait, until the target has everything.
     fn hold(&mut self) -> Result<(), String> {
-        self.carry_on(Phase::Holding)?;
+        // The lock comes first: a running script must finish before the slots that it may access are held.
         let alone = self.shared.node.keyspace.gate.exclusive();
+        self.carry_on(Phase::Holding)?;
         self.shared.take_up_duty(&alone);
         drop(alone);
         self.held = Some(clock::monotonic());

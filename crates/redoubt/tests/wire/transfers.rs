@@ -1,6 +1,6 @@
 //! Slots that change hands as a whole, while clients go on.
 
-use crate::cluster::{Node, cluster, start_in};
+use crate::cluster::{Node, cluster, start_in, start_with};
 use crate::server::{Client, ask, request, wait_until};
 use keyspace::Slot;
 use resp::value::Value;
@@ -192,6 +192,58 @@ fn a_source_that_starts_with_a_grant_in_its_file_serves_its_slots_once_the_targe
     back.wait("get c", |text| text == "1");
     let is_over = || !fs::read_to_string(&path).unwrap().contains("granted");
     wait_until(is_over, || "the file keeps the grant".to_owned());
+}
+
+#[test]
+fn a_running_script_finishes_before_the_slot_of_its_undeclared_key_moves() {
+    let nodes = cluster();
+    nodes[1].ok("config set busy-reply-threshold 10");
+    let script = "repeat until redis.call('pubsub', 'numsub', ARGV[1])[2] > 0 \
+                  return redis.call('incr', ARGV[1])";
+    let eval = |keys: &[&str]| request(&[&["eval", script][..], keys].concat());
+    let in_multi = [b"MULTI\r\n", &eval(&["0", "z"])[..], b"EXEC\r\n"].concat();
+    // All of these keys are in slots of the second node.
+    for (key, requests, reply) in [
+        ("c", eval(&["0", "c"]), ":1\r\n"),
+        ("g", eval(&["1", "k", "g"]), ":1\r\n"),
+        ("z", in_multi, "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n"),
+    ] {
+        let (id, Slot(slot)) = (nodes[2].ask("cluster myid"), Slot::of(key.as_bytes()));
+        let mut client = nodes[1].server.connect();
+        client.send(&requests);
+        nodes[1].wait("keys *", |text| text.starts_with("BUSY"));
+        nodes[1].begin_to_move(&format!("{slot} {slot}"), &id);
+        nodes[1].wait_for_transfer("replicating");
+        let mut release = nodes[1].server.connect();
+        release.call(&["subscribe", key]);
+        client.expect(reply.as_bytes());
+        nodes[1].wait_for_transfer("success");
+        assert_eq!(nodes[2].ask(&format!("get {key}")), "1");
+    }
+}
+
+#[test]
+fn a_script_does_not_hang_on_a_slot_whose_migration_stalls() {
+    let mut nodes = cluster();
+    let grant =
+        format!(" granted {}:{}:9:7365-7365\n", "a".repeat(40), nodes[2].ask("cluster myid"));
+    nodes[2].server.freeze();
+    let dir = nodes.remove(1).server.kill();
+    let path = dir.path().join("nodes.conf");
+    fs::write(&path, fs::read_to_string(&path).unwrap().trim_end().to_owned() + &grant).unwrap();
+    let source = start_with(dir, &["--cluster-require-full-coverage", "no"]).expect("a node");
+    source.wait("set k v", |text| text == "OK");
+    let script = "return redis.call('incr', 'c')";
+    let mut client = source.server.connect();
+    // With a declared key the script fails at once, and without one after a limited wait.
+    for keys in [&["1", "k"][..], &["0"]] {
+        let reply = client.call(&[&["eval", script], keys].concat());
+        assert!(reply.as_error().is_some_and(|text| text.contains("non local key")), "{reply:?}");
+    }
+    client.send(&request(&["eval", script, "0"]).repeat(10));
+    source.wait("script kill", |text| text == "OK");
+    let is_killed = |reply: Value| reply.as_error().is_some_and(|text| text.contains("killed"));
+    assert!((0..10).any(|_| is_killed(client.reply())));
 }
 
 #[test]
