@@ -1,4 +1,4 @@
-//! `redoubt up`: a highly available group on this machine, in one command.
+//! `redoubt up`: a highly available group or a cluster on this machine, in one command.
 //!
 //! N processes, each a server and its own sentinel, run from ordinary configuration files that can
 //! also be run by hand. The supervisor starts them, shows them, restarts those that die, and stops
@@ -14,6 +14,7 @@ mod options;
 mod papers;
 mod plan;
 mod process;
+mod rejections;
 mod roll;
 mod screen;
 mod shared;
@@ -41,13 +42,15 @@ pub(crate) fn main(words: &[OsString]) -> i32 {
             return UNUSABLE_STATUS;
         }
     };
-    let result = if options.cluster {
-        cluster::run(&options)
-    } else if options.roll {
-        roll::run(&options.dir)
+    let result = if options.roll {
+        roll::run(&options)
     } else {
         group::prepare(&options).and_then(|(group, left_behind)| {
-            supervise::run(&group, left_behind, !options.no_restart)
+            if options.cluster {
+                cluster::run(&options, &group, left_behind)
+            } else {
+                supervise::run(&group, left_behind, !options.no_restart)
+            }
         })
     };
     match result {

@@ -1,14 +1,17 @@
 //! The nodes' processes: started, started again when they die, and stopped.
 
-use super::files::CONFIG;
+use super::files::{CONFIG, NodeFiles};
 use super::group::Node;
 use super::observe;
 use super::process::Process;
 use super::screen::Screen;
 use base::Millis;
 use rustix::process::Signal;
-use std::fs::{File, OpenOptions};
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -16,8 +19,11 @@ use std::thread;
 use std::time::Duration;
 
 /// The program that this process runs, whatever lies under its name by now: an upgrade replaces that
-/// while the group runs, and its nodes stay of one version until the group is started again.
+/// while the group runs, and its nodes stay of one version until the group is rolled or started again.
 const PROGRAM: &str = "/proc/self/exe";
+/// The file in a node's directory in which `--roll` writes the path of the node's next binary. The supervisor removes it
+/// once it has opened that binary.
+pub(super) const NEXT_BINARY: &str = "next-binary";
 /// The first wait before a restart; doubled each time a node dies young. In that time the others elect a
 /// new primary, if it was that.
 const BACKOFF_FIRST: Millis = Millis(2_000);
@@ -33,6 +39,8 @@ const SILENT_MAX: Millis = Millis(60_000);
 /// The process of a node, and when it is started again.
 struct Member {
     process: Option<Process>,
+    /// The binary of the last `--roll`. It stays open for the same reason that [`PROGRAM`] is used.
+    binary: Option<File>,
     started: Millis,
     backoff: Millis,
     restart_at: Option<Millis>,
@@ -61,6 +69,8 @@ impl<'a> Crew<'a> {
         screen: &mut Screen,
     ) -> Result<(), String> {
         for (index, process) in left_behind.into_iter().enumerate() {
+            // An interrupted roll may have left the file; normally it does not exist.
+            let _ = fs::remove_file(self.nodes[index].folder.join(NEXT_BINARY));
             let (process, how) = match process {
                 Some(process) => (process, "still runs"),
                 None => (self.spawn(index)?, "starts"),
@@ -69,6 +79,7 @@ impl<'a> Crew<'a> {
             screen.tell(&[format!("node-{index} {how} on {server} (process {id})")]);
             self.members.push(Member {
                 process: Some(process),
+                binary: None,
                 started: base::clock::monotonic(),
                 backoff: BACKOFF_FIRST,
                 restart_at: None,
@@ -93,7 +104,9 @@ impl<'a> Crew<'a> {
             .map_err(cannot)?;
         let name = std::env::args_os().next().unwrap_or_else(|| "redoubt".into());
         // In an empty root folder there is neither /proc nor /dev/null.
-        let program = match Path::new(PROGRAM) {
+        let binary = self.members.get(index).and_then(|member| member.binary.as_ref());
+        let rolled = binary.map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let program = match Path::new(rolled.as_deref().unwrap_or(PROGRAM)) {
             program if program.exists() => program.to_path_buf(),
             _ => std::path::absolute(&name).map_err(cannot)?,
         };
@@ -147,6 +160,10 @@ impl<'a> Crew<'a> {
 
     /// Starts a node again; if that cannot be done now, it is tried later, for the others run.
     fn restart(&mut self, index: usize, now: Millis, screen: &mut Screen) {
+        if let Err(error) = self.open_next_binary(index) {
+            let reason = base::reason(&error);
+            screen.tell(&[format!("cannot open the new binary of node-{index}: {reason}")]);
+        }
         let spawned = self.spawn(index);
         let node = &mut self.members[index];
         match spawned {
@@ -164,8 +181,33 @@ impl<'a> Crew<'a> {
         }
     }
 
+    /// Switches a node to the binary that `--roll` has specified, if any.
+    fn open_next_binary(&mut self, index: usize) -> io::Result<()> {
+        let request = self.nodes[index].folder.join(NEXT_BINARY);
+        if request.exists() {
+            self.members[index].binary = Some(File::open(OsString::from_vec(fs::read(&request)?))?);
+            fs::remove_file(request)?;
+        }
+        Ok(())
+    }
+
+    /// Stops all nodes, the node `last` after the others.
+    pub(super) fn stop_all(&mut self, last: Option<usize>, screen: &mut Screen) {
+        screen.tell(&["stopping".to_owned()]);
+        let others: Vec<usize> =
+            (0..self.nodes.len()).filter(|&index| Some(index) != last).collect();
+        self.stop(&others, screen);
+        self.stop(last.as_slice(), screen);
+        for node in self.nodes {
+            if let Err(error) = NodeFiles::forget_place(&node.folder) {
+                screen.tell(&[error]);
+            }
+        }
+        screen.tell(&["stopped".to_owned()]);
+    }
+
     /// Waits for each as long as it answers: what it has not saved would be lost with it.
-    pub(super) fn stop(&mut self, nodes: &[usize], screen: &mut Screen) {
+    fn stop(&mut self, nodes: &[usize], screen: &mut Screen) {
         for &index in nodes {
             if let Some(process) = self.members.get(index).and_then(|node| node.process.as_ref()) {
                 process.signal(Signal::TERM);

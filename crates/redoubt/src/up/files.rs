@@ -32,6 +32,10 @@ const DOWN_AFTER_MS: u64 = 1_000;
 const FAILOVER_TIMEOUT_MS: u64 = 10_000;
 /// A node's metrics are at its own port and so many more.
 const METRICS_ABOVE: u16 = 10_000;
+/// The offset of the metrics port in a cluster, where the bus uses the usual one.
+const CLUSTER_METRICS_OFFSET: u16 = 20_000;
+/// The default `cluster-node-timeout`.
+const NODE_TIMEOUT_MS: u64 = 2_000;
 
 /// What the files of a node say.
 #[derive(Debug)]
@@ -76,7 +80,7 @@ impl NodeFiles {
     }
 
     /// Where the node shows its metrics when it serves at `port`: where it did, unless that was the usual place.
-    pub(super) fn metrics_port(&self, port: u16) -> u16 {
+    fn metrics_port(&self, port: u16) -> u16 {
         let now = u16::try_from(self.settings().metrics_port.get()).unwrap_or(0);
         let is_usual = !self.loaded.says("metrics-port") || now == metrics_port(self.port());
         if is_usual { metrics_port(port) } else { now }
@@ -99,6 +103,14 @@ impl NodeFiles {
     /// Of the server and of its sentinel.
     pub(super) fn passwords(&self) -> (String, String) {
         (self.settings().requirepass.string(), self.settings().sentinel_requirepass.string())
+    }
+
+    /// The ACL user of `--user`; empty for the default user. A `masteruser` with a password of its own is the
+    /// operator's, and may lack the permissions that `up` requires.
+    pub(super) fn user(&self) -> String {
+        let settings = self.settings();
+        let is_from_option = settings.masterauth.get() == settings.requirepass.get();
+        if is_from_option { settings.masteruser.string() } else { String::new() }
     }
 
     /// The name of the group that its sentinel watches.
@@ -153,8 +165,9 @@ impl NodeFiles {
     /// Whether the node's address, its passwords and its sentinel are as `plan` wants them.
     pub(super) fn are_settled(&self, plan: &Plan, moves: &Moves) -> Result<bool, String> {
         let known = self.known()?;
-        let is_same = moves.is_empty()
+        let is_same = (plan.is_cluster || moves.is_empty())
             && plan.passwords == self.passwords()
+            && plan.user == self.user()
             && plan.is_encrypted == self.is_encrypted();
         Ok(is_same && settled(&known, plan, moves) == known)
     }
@@ -248,31 +261,43 @@ impl NodeFiles {
 
     fn set(&self, plan: &Plan, index: usize, moves: &Moves) {
         let settings = self.settings();
-        let (port, sentinel_port) = plan.ports[index];
-        settings.metrics_port.set(self.metrics_port(port).into());
-        let (plain, encrypted) = if plan.is_encrypted { (0, port) } else { (port, 0) };
-        settings.port.set(plain.into());
-        settings.tls_port.set(encrypted.into());
+        if !plan.is_cluster {
+            self.set_addresses(plan, index, moves);
+        }
         if plan.is_encrypted {
+            settings.port.set(0);
+            settings.tls_port.set(plan.ports[index].0.into());
             let files =
                 [&settings.tls_cert_file, &settings.tls_key_file, &settings.tls_ca_cert_file];
             for (setting, (_, path)) in files.into_iter().zip(papers::FILES) {
                 setting.set(Arc::from(path.as_bytes()));
             }
             settings.tls_replication.set(true);
+            if plan.is_cluster {
+                settings.tls_cluster.set(true);
+            }
         }
+        if plan.changes_passwords {
+            let (server, sentinel) = &plan.passwords;
+            settings.requirepass.set(Arc::from(server.as_bytes()));
+            settings.masteruser.set(Arc::from(plan.user.as_bytes()));
+            settings.masterauth.set(Arc::from(server.as_bytes()));
+            settings.sentinel_requirepass.set(Arc::from(sentinel.as_bytes()));
+        }
+    }
+
+    fn set_addresses(&self, plan: &Plan, index: usize, moves: &Moves) {
+        let settings = self.settings();
+        let (port, sentinel_port) = plan.ports[index];
+        settings.metrics_port.set(self.metrics_port(port).into());
+        settings.port.set(port.into());
+        settings.tls_port.set(0);
         settings.sentinel_port.set(sentinel_port.into());
         let bind: Vec<Vec<u8>> = plan.bind.iter().map(|word| word.clone().into_bytes()).collect();
         settings.bind.set(Arc::new(bind));
         if !moves.is_empty() {
             let announced = if plan.is_here_alone() { "" } else { &plan.host };
             settings.replica_announce_ip.set(Arc::from(announced.as_bytes()));
-        }
-        if plan.changes_passwords {
-            let (server, sentinel) = &plan.passwords;
-            settings.requirepass.set(Arc::from(server.as_bytes()));
-            settings.masterauth.set(Arc::from(server.as_bytes()));
-            settings.sentinel_requirepass.set(Arc::from(sentinel.as_bytes()));
         }
         if let Some(primary) = settings.replicaof.get() {
             settings.replicaof.set(Some(Arc::new(moves.server(&primary))));
@@ -281,7 +306,7 @@ impl NodeFiles {
 }
 
 /// Writes the configuration of a node that is new. `group` is what the other nodes know of the group, if
-/// it has run before.
+/// it has run before. The settings in `shared` replace the defaults of `up`.
 ///
 /// # Errors
 /// One line.
@@ -290,21 +315,16 @@ pub(super) fn create(
     plan: &Plan,
     index: usize,
     group: Option<&GroupConfig>,
+    shared: Option<&Shared>,
 ) -> Result<(), String> {
-    let (port, sentinel_port) = plan.ports[index];
-    let first = HostPort::new(plan.host.clone(), plan.ports[0].0);
-    let primary = group.map_or(&first, |group| &group.primary);
-    let known = |of: fn(&GroupConfig) -> u64| group.map(of);
-    let down_after = plan.down_after.or_else(|| known(|group| group.settings.down_after.0));
-    let timeout =
-        plan.failover_timeout.or_else(|| known(|group| group.settings.failover_timeout.0));
-    let name = plan.name.as_str();
+    let port = plan.ports[index].0;
     let mut text =
         format!("{HEAD}\ninclude {SHARED}\ndir .\npidfile redoubt.pid\nlogfile redoubt.log\n");
     let mut say = |words: &[&str]| {
         text.push_str(&conf::line(words));
         text.push('\n');
     };
+    let is_shared = |name: &str| shared.is_some_and(|shared| shared.says(name));
     let port_text = port.to_string();
     if plan.is_encrypted {
         say(&["port", "0"]);
@@ -317,36 +337,29 @@ pub(super) fn create(
         say(&["port", &port_text]);
     }
     say(&[vec!["bind"], plan.bind.iter().map(String::as_str).collect()].concat());
-    if !plan.is_here_alone() {
-        say(&["replica-announce-ip", &plan.host]);
+    if !plan.passwords.0.is_empty() {
+        say(&["requirepass", &plan.passwords.0]);
+        say(&["masterauth", &plan.passwords.0]);
     }
-    let (server, sentinel) = (plan.passwords.0.as_str(), plan.passwords.1.as_str());
-    if !server.is_empty() {
-        say(&["requirepass", server]);
-        say(&["masterauth", server]);
+    if !plan.user.is_empty() {
+        say(&["masteruser", &plan.user]);
     }
-    say(&["repl-diskless-sync-delay", "0"]);
-    if *primary != HostPort::new(plan.host.clone(), port) {
-        say(&["replicaof", &primary.host, &primary.port.to_string()]);
+    if !is_shared("repl-diskless-sync-delay") {
+        say(&["repl-diskless-sync-delay", "0"]);
     }
-    say(&["sentinel-port", &sentinel_port.to_string()]);
-    say(&["metrics-port", &metrics_port(port).to_string()]);
-    if !sentinel.is_empty() {
-        say(&["sentinel-requirepass", sentinel]);
-    }
-    let (at, quorum) = (primary.port.to_string(), plan.quorum().to_string());
-    say(&["sentinel", "monitor", name, &primary.host, &at, &quorum]);
-    let times = [
-        ("down-after-milliseconds", down_after.unwrap_or(DOWN_AFTER_MS)),
-        ("failover-timeout", timeout.unwrap_or(FAILOVER_TIMEOUT_MS)),
-    ];
-    for (option, time) in times {
-        say(&["sentinel", option, name, &time.to_string()]);
-    }
-    say(&["sentinel", "fast-failover", name, "yes"]);
-    say(&["sentinel", "parallel-syncs", name, "1"]);
-    if !server.is_empty() {
-        say(&["sentinel", "auth-pass", name, server]);
+    if plan.is_cluster {
+        say(&["metrics-port", &port.checked_add(CLUSTER_METRICS_OFFSET).unwrap_or(0).to_string()]);
+        say(&["cluster-enabled", "yes"]);
+        say(&["cluster-config-file", "nodes.conf"]);
+        if plan.down_after.is_some() || !is_shared("cluster-node-timeout") {
+            say(&["cluster-node-timeout", &plan.down_after.unwrap_or(NODE_TIMEOUT_MS).to_string()]);
+        }
+        if plan.is_encrypted {
+            say(&["tls-cluster", "yes"]);
+        }
+    } else {
+        say(&["metrics-port", &metrics_port(port).to_string()]);
+        add_group_directives(&mut say, plan, index, group);
     }
     fs::create_dir_all(folder).map_err(|error| cannot("make", folder, &error))?;
     let path = folder.join(CONFIG);
@@ -354,8 +367,53 @@ pub(super) fn create(
         .map_err(|error| cannot("write", &path, &error))
 }
 
+/// Adds the replication and Sentinel directives of a new node of a group.
+fn add_group_directives(
+    add: &mut impl FnMut(&[&str]),
+    plan: &Plan,
+    index: usize,
+    group: Option<&GroupConfig>,
+) {
+    let (port, sentinel_port) = plan.ports[index];
+    let first = HostPort::new(plan.host.clone(), plan.ports[0].0);
+    let primary = group.map_or(&first, |group| &group.primary);
+    let known = |of: fn(&GroupConfig) -> u64| group.map(of);
+    let down_after = plan.down_after.or_else(|| known(|group| group.settings.down_after.0));
+    let timeout =
+        plan.failover_timeout.or_else(|| known(|group| group.settings.failover_timeout.0));
+    let name = plan.name.as_str();
+    if !plan.is_here_alone() {
+        add(&["replica-announce-ip", &plan.host]);
+    }
+    if *primary != HostPort::new(plan.host.clone(), port) {
+        add(&["replicaof", &primary.host, &primary.port.to_string()]);
+    }
+    add(&["sentinel-port", &sentinel_port.to_string()]);
+    let (server, sentinel) = (plan.passwords.0.as_str(), plan.passwords.1.as_str());
+    if !sentinel.is_empty() {
+        add(&["sentinel-requirepass", sentinel]);
+    }
+    let (at, quorum) = (primary.port.to_string(), plan.quorum().to_string());
+    add(&["sentinel", "monitor", name, &primary.host, &at, &quorum]);
+    let times = [
+        ("down-after-milliseconds", down_after.unwrap_or(DOWN_AFTER_MS)),
+        ("failover-timeout", timeout.unwrap_or(FAILOVER_TIMEOUT_MS)),
+    ];
+    for (option, time) in times {
+        add(&["sentinel", option, name, &time.to_string()]);
+    }
+    add(&["sentinel", "fast-failover", name, "yes"]);
+    add(&["sentinel", "parallel-syncs", name, "1"]);
+    if !server.is_empty() {
+        add(&["sentinel", "auth-pass", name, server]);
+    }
+    if !plan.user.is_empty() {
+        add(&["sentinel", "auth-user", name, &plan.user]);
+    }
+}
+
 /// Where the node at `port` usually shows its metrics; 0, which is nowhere, if that is no port.
-pub(super) fn metrics_port(port: u16) -> u16 {
+fn metrics_port(port: u16) -> u16 {
     port.checked_add(METRICS_ABOVE).unwrap_or(0)
 }
 
@@ -408,6 +466,7 @@ fn settled(config: &Config, plan: &Plan, moves: &Moves) -> Config {
         *sentinel = moves.sentinel(sentinel);
     }
     if plan.changes_passwords {
+        group.settings.auth_user = plan.user.clone().into_bytes();
         group.settings.auth_pass = plan.passwords.0.clone().into_bytes();
     }
     if plan.adds_nodes {

@@ -48,6 +48,11 @@ impl Found {
         self.nodes.values().next()
     }
 
+    /// Whether the nodes form a cluster.
+    pub(super) fn is_cluster(&self) -> bool {
+        self.first().is_some_and(|first| first.settings().cluster_enabled.get())
+    }
+
     pub(super) fn get(&self, index: u16) -> Option<&NodeFiles> {
         self.nodes.get(&index)
     }
@@ -60,6 +65,7 @@ impl Found {
     pub(super) fn ports(&self, index: u16) -> Option<(u16, u16)> {
         let (at, files) = self.nodes.get_key_value(&index).or(self.nodes.first_key_value())?;
         let in_row = |port: u16| port.saturating_sub(*at).checked_add(index).unwrap_or(0);
-        Some((in_row(files.port()), in_row(files.sentinel_port())))
+        let sentinel_port = if self.is_cluster() { 0 } else { in_row(files.sentinel_port()) };
+        Some((in_row(files.port()), sentinel_port))
     }
 }

@@ -1,16 +1,17 @@
-//! The group on disk, made ready to run.
+//! The group or cluster on disk, made ready to run.
 //!
+//!     DIR/clients.txt    connection examples
 //!     DIR/up.lock        locked while a supervisor runs
 //!     DIR/tls/           certificates, if everything is encrypted
 //!     DIR/shared.conf    the settings of all nodes
-//!     DIR/node-i/        redoubt.conf, redoubt.log, redoubt.pid, sentinel-PORT.conf and the data
+//!     DIR/node-i/        redoubt.conf, redoubt.log, redoubt.pid, sentinel-PORT.conf or nodes.conf, and the data
 
 use super::Options;
 use super::files::{self, NodeFiles, cannot, enter};
 use super::found::Found;
 use super::observe::Door;
 use super::papers::Papers;
-use super::plan::{Moves, Plan, told_address};
+use super::plan::{BUS_OFFSET, Moves, Plan, told_address};
 use super::process::Process;
 use super::shared::{self, Shared};
 use std::fs::{self, File, OpenOptions};
@@ -23,11 +24,13 @@ use wireclient::tls::Connector;
 /// Ranges of ports that are tried for one that is free lie so far apart.
 const PORTS_APART: u16 = 1000;
 
-/// A group that can be started.
+/// A group or cluster that can be started.
 #[derive(Debug)]
 pub(super) struct Group {
     /// As sentinel clients ask for it.
     pub(super) name: String,
+    /// The absolute path of its directory.
+    pub(super) dir: PathBuf,
     pub(super) nodes: Vec<Node>,
     /// What the user should hear about.
     pub(super) notes: Vec<String>,
@@ -46,6 +49,8 @@ pub(super) struct Node {
     pub(super) sentinel: Option<Address>,
     /// Of the server and of the sentinel; empty for none.
     pub(super) passwords: (String, String),
+    /// The ACL user for the server; empty for the default user.
+    pub(super) user: String,
     /// What clients connect with, if everything is encrypted.
     pub(super) tls: Option<Connector>,
     /// Where its pages are; 0 for nowhere.
@@ -65,18 +70,24 @@ impl Node {
             server: Address::tcp(&host, files.port()),
             sentinel: sentinel.map(|port| Address::tcp(&host, port)),
             passwords: files.passwords(),
+            user: files.user(),
             tls: tls.cloned(),
             metrics_port: u16::try_from(files.settings().metrics_port.get()).unwrap_or(0),
         })
     }
 
     pub(super) fn server_door(&self) -> Door<'_> {
-        Door { address: &self.server, password: &self.passwords.0, tls: self.tls.as_ref() }
+        Door {
+            address: &self.server,
+            user: &self.user,
+            password: &self.passwords.0,
+            tls: self.tls.as_ref(),
+        }
     }
 
     pub(super) fn sentinel_door(&self) -> Option<Door<'_>> {
         let address = self.sentinel.as_ref()?;
-        Some(Door { address, password: &self.passwords.1, tls: self.tls.as_ref() })
+        Some(Door { address, user: "", password: &self.passwords.1, tls: self.tls.as_ref() })
     }
 }
 
@@ -102,9 +113,14 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     let was_encrypted = old.first().is_some_and(NodeFiles::is_encrypted);
     let tls = was_encrypted.then(|| papers.connector()).transpose()?;
     let is_same = shared.as_ref().is_none_or(|shared| shared.is_in(&dir));
-    let left_behind = left_behind(&plan, &moves, &old, is_same, tls.as_ref())?;
-    for index in (0..plan.ports.len()).filter(|index| left_behind[*index].is_none()) {
-        ports_must_be_free(&plan, index)?;
+    let mut running = left_behind(&plan, &moves, &old, is_same, tls.as_ref())?;
+    // A node that was removed from a cluster is not created again: it would not be a member.
+    let is_member = |index: &u16| !old.is_cluster() || old.get(*index).is_some();
+    let members: Vec<u16> = (0..).take(plan.ports.len()).filter(is_member).collect();
+    for index in members.iter().map(|&index| usize::from(index)) {
+        if running[index].is_none() {
+            ports_must_be_free(&plan, index, old.count == 0)?;
+        }
     }
     if plan.is_encrypted {
         papers.make(&plan)?;
@@ -117,36 +133,28 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
         shared::write(&dir, shared.as_ref())?;
     }
     let known = old.first().map(|first| first.group(&plan.name)).transpose()?.flatten();
-    let mut nodes = Vec::new();
-    for (index, (port, sentinel_port)) in (0..).zip(&plan.ports) {
-        let folder = dir.join(format!("node-{index}"));
-        let files = old.get(index);
-        match files {
-            Some(files) if left_behind[usize::from(index)].is_none() => {
-                files.settle(&plan, usize::from(index), &moves, is_portable, shared.as_ref())?;
+    let (mut nodes, mut left_behind) = (Vec::new(), Vec::new());
+    for member in members {
+        let (folder, index) = (dir.join(format!("node-{member}")), usize::from(member));
+        let process = running[index].take();
+        match old.get(member) {
+            Some(files) if process.is_none() => {
+                files.settle(&plan, index, &moves, is_portable, shared.as_ref())?;
             }
             Some(_) => {}
-            None => files::create(&folder, &plan, usize::from(index), known.as_ref())?,
+            None => files::create(&folder, &plan, index, known.as_ref(), shared.as_ref())?,
         }
-        nodes.push(Node {
-            folder,
-            server: Address::tcp(&plan.host, *port),
-            sentinel: Some(Address::tcp(&plan.host, *sentinel_port)),
-            passwords: files
-                .filter(|_| !plan.changes_passwords)
-                .map_or_else(|| plan.passwords.clone(), NodeFiles::passwords),
-            tls: tls.clone(),
-            metrics_port: files
-                .map_or_else(|| files::metrics_port(*port), |files| files.metrics_port(*port)),
-        });
+        let files =
+            NodeFiles::load(&folder)?.ok_or_else(|| format!("node-{member} was removed"))?;
+        nodes.push(Node::of(&files, tls.as_ref())?);
+        left_behind.push(process);
     }
     enter(&dir)?;
     let papers = plan.is_encrypted.then_some(papers);
     let note = shared.zip(options.conf.as_ref());
     let note = note.and_then(|(shared, path)| shared.note(path, options.password.is_some()));
-    let group =
-        Group { name: plan.name, nodes, notes: note.into_iter().collect(), papers, _lock: lock };
-    Ok((group, left_behind))
+    let notes = note.into_iter().collect();
+    Ok((Group { name: plan.name, dir, nodes, notes, papers, _lock: lock }, left_behind))
 }
 
 /// What still runs of the nodes `old`, for each node of `plan`. `is_same` says that what all share stays.
@@ -164,9 +172,7 @@ fn left_behind(
     let mut found = Vec::new();
     found.resize_with(plan.ports.len(), || None);
     for (index, files) in old.iter() {
-        let server = Address::tcp(told_address(&files.bind())?, files.port());
-        let (address, password) = (&server, &*files.passwords().0);
-        let process = Process::left_behind(files.folder(), Door { address, password, tls })?;
+        let process = Process::left_behind(files.folder(), Node::of(files, tls)?.server_door())?;
         if process.is_some() && !(is_same && files.are_settled(plan, moves)?) {
             return Err(
                 "the nodes of this group still run, since its `up` was killed: take them over \
@@ -183,7 +189,7 @@ fn left_behind(
 ///
 /// # Errors
 /// One line; another one runs.
-pub(super) fn lock(dir: &Path, cannot: impl Fn(io::Error) -> String) -> Result<File, String> {
+fn lock(dir: &Path, cannot: impl Fn(io::Error) -> String) -> Result<File, String> {
     let path = dir.join("up.lock");
     let mut file = OpenOptions::new()
         .read(true)
@@ -215,11 +221,18 @@ pub(super) fn is_run(dir: &Path) -> bool {
 
 /// Sees to it that node `index` can listen. The message names the option that chooses other ports or
 /// another address, and ports that would do.
-fn ports_must_be_free(plan: &Plan, index: usize) -> Result<(), String> {
+fn ports_must_be_free(plan: &Plan, index: usize, is_new: bool) -> Result<(), String> {
     let listen = |port: u16| plan.bind.iter().try_for_each(|address| listen(address, port));
     let (port, sentinel_port) = plan.ports[index];
-    for (port, option) in [(port, "--port"), (sentinel_port, "--sentinel-port")] {
-        let Err(error) = listen(port) else { continue };
+    let mut ports = vec![(port, 0, "--port")];
+    if !plan.is_cluster {
+        ports.push((sentinel_port, 0, "--sentinel-port"));
+    } else if is_new {
+        // An existing node may have its own `cluster-port`.
+        ports.push((port, BUS_OFFSET, "--port"));
+    }
+    for (port, offset, option) in ports {
+        let Err(error) = listen(port + offset) else { continue };
         let reason = base::reason(&error);
         if error.kind() == io::ErrorKind::AddrNotAvailable {
             let bind = plan.bind.join(" ");
@@ -228,6 +241,12 @@ fn ports_must_be_free(plan: &Plan, index: usize) -> Result<(), String> {
             ));
         }
         let first = port.saturating_sub(u16::try_from(index).unwrap_or(0));
+        let port = port + offset;
+        if plan.is_cluster && !is_new {
+            return Err(format!(
+                "cannot listen on port {port}: {reason}; stop the process that uses it"
+            ));
+        }
         let example = others(&plan.ports, first, |port| listen(port).is_ok());
         let example = example.map_or_else(String::new, |port| format!(", such as {option} {port}"));
         return Err(format!(
@@ -248,7 +267,7 @@ fn others(ports: &[(u16, u16)], first: u16, is_free: impl Fn(u16) -> bool) -> Op
 }
 
 /// Listens on an address of `bind` for an instant.
-pub(super) fn listen(address: &str, port: u16) -> io::Result<()> {
+fn listen(address: &str, port: u16) -> io::Result<()> {
     let host = address.strip_prefix('-').unwrap_or(address);
     let host = match host {
         "*" => "0.0.0.0",
@@ -274,11 +293,13 @@ pub(super) mod tests {
             sentinel: Some(Address::tcp("127.0.0.1", port + nodes + index)),
             metrics_port: 0,
             passwords: Default::default(),
+            user: String::new(),
             tls: None,
         };
         let lock = tempfile::tempfile().unwrap();
         Group {
             name: "mymaster".into(),
+            dir: PathBuf::new(),
             nodes: (0..nodes).map(node).collect(),
             notes: Vec::new(),
             papers: None,

@@ -3,13 +3,18 @@
 //! A server's share in this is seen by who watches it with MONITOR or counts its commands; a sentinel's is not.
 
 use super::group::{Group, Node};
+use super::rejections;
 use resp::value::Value;
 use std::time::Duration;
+use wireclient::info::field;
 use wireclient::tls::Connector;
-use wireclient::{Address, Client};
+use wireclient::{Address, Client, ClientError};
 
 /// How long a node may take to answer a question.
 const ANSWER_MS: u64 = 300;
+
+/// Prefixes of the errors that only other credentials or settings can fix.
+const DENIALS: [&str; 5] = ["NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "ERR unknown command"];
 
 /// What a node is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +36,10 @@ pub(super) struct NodeView {
     pub(super) offset: u64,
     /// A replica that is attached to its primary.
     pub(super) is_linked: bool,
+    /// Why a primary rejects writes.
+    pub(super) rejection: Option<String>,
+    /// The error with which the server denies `up` access.
+    pub(super) denial: Option<String>,
     /// Where its sentinel says the primary is; `None` if that does not answer.
     pub(super) primary: Option<Address>,
     /// How many other sentinels its sentinel knows.
@@ -43,6 +52,8 @@ pub(super) struct NodeView {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Door<'a> {
     pub(super) address: &'a Address,
+    /// The ACL user; empty for the default user.
+    pub(super) user: &'a str,
     /// Empty for none.
     pub(super) password: &'a str,
     /// What encrypts the connection, if anything does.
@@ -72,8 +83,10 @@ impl Observer {
 
     /// Asks a node's server about itself.
     pub(super) fn ask_server(&mut self, node: &Node, view: &mut NodeView) {
-        let request = ["INFO", "replication", "persistence"];
+        let request = ["INFO", "server", "memory", "replication", "persistence"];
         let told = ask(&mut self.server, node.server_door(), &request);
+        let error = told.as_ref().and_then(Value::as_error).map(std::borrow::Cow::into_owned);
+        view.denial = error.filter(|error| DENIALS.iter().any(|code| error.starts_with(code)));
         let text = told.and_then(text_of).unwrap_or_default();
         let (role, offset) = match field(&text, "role") {
             Some("master") => (Role::Primary, "master_repl_offset"),
@@ -84,6 +97,34 @@ impl Observer {
         view.offset = field(&text, offset).and_then(|at| at.parse().ok()).unwrap_or_default();
         view.is_linked = field(&text, "master_link_status") == Some("up");
         view.serves = field(&text, "loading") == Some("0");
+        let setting = |name: &str| {
+            field_of(&ask(&mut self.server, node.server_door(), &["CONFIG", "GET", name])?, name)
+        };
+        view.rejection =
+            (role == Role::Primary).then(|| rejections::reason(&text, setting)).flatten();
+    }
+}
+
+/// Queries one server over a new connection.
+pub(super) fn server(node: &Node) -> NodeView {
+    let mut view = NodeView::default();
+    Observer::default().ask_server(node, &mut view);
+    view
+}
+
+/// Checks that `up` can log in.
+///
+/// # Errors
+/// Most nodes deny it access. They use the same credentials with each other, so they cannot become ready either.
+pub(super) fn check_access(views: &[NodeView]) -> Result<(), String> {
+    let denials: Vec<&String> = views.iter().filter_map(|view| view.denial.as_ref()).collect();
+    match denials.first() {
+        Some(denial) if denials.len() > views.len() / 2 => Err(format!(
+            "cannot log in to the nodes ({}): pass --user and --password of an enabled user that may run all \
+             commands",
+            denial.trim_end_matches(['.', ' '])
+        )),
+        _ => Ok(()),
     }
 }
 
@@ -99,33 +140,27 @@ pub(super) fn lives(server: Door<'_>) -> bool {
     ask(&mut None, Door { password: "", ..server }, &["PING"]).is_some()
 }
 
-/// Whether a server says that it is still loading its data.
-pub(super) fn loads(server: Door<'_>) -> bool {
-    let text = ask(&mut None, server, &["INFO", "persistence"]).and_then(text_of);
-    text.is_some_and(|text| field(&text, "loading") == Some("1"))
-}
-
-/// Asks over a kept connection; a failure drops it, so that the next look connects anew.
+/// Asks over a kept connection; a failure drops it, so that the next look connects anew. If AUTH fails, its error is
+/// the reply.
 pub(super) fn ask(client: &mut Option<Client>, door: Door<'_>, words: &[&str]) -> Option<Value> {
-    let mut open = client.take().or_else(|| connect(door))?;
+    let mut open = match client.take().map_or_else(|| connect(door), Ok) {
+        Ok(open) => open,
+        Err(ClientError::Refused(text)) => return Some(Value::Error(text.into_bytes())),
+        Err(_) => return None,
+    };
     let value = open.call(words).ok()?;
     *client = Some(open);
     Some(value)
 }
 
-fn connect(door: Door<'_>) -> Option<Client> {
+fn connect(door: Door<'_>) -> Result<Client, ClientError> {
     let tls = door.tls.map(|connector| (connector, None));
     let patience = Duration::from_millis(ANSWER_MS);
-    let mut client = Client::connect_over(door.address, patience, tls).ok()?;
+    let mut client = Client::connect_over(door.address, patience, tls)?;
     if !door.password.is_empty() {
-        client.auth(None, door.password).ok()?;
+        client.log_in(Some(door.user).filter(|user| !user.is_empty()), door.password)?;
     }
-    Some(client)
-}
-
-/// A field of INFO.
-fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    Ok(client)
 }
 
 fn text_of(value: Value) -> Option<String> {
@@ -135,7 +170,8 @@ fn text_of(value: Value) -> Option<String> {
     }
 }
 
-fn field_of(value: &Value, name: &str) -> Option<String> {
+/// A field of a reply that consists of names and values.
+pub(super) fn field_of(value: &Value, name: &str) -> Option<String> {
     let Value::Array(items) = value else { return None };
     items.chunks_exact(2).find_map(|pair| match pair {
         [Value::Bulk(found), Value::Bulk(value)] if found == name.as_bytes() => {

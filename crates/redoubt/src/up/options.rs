@@ -22,6 +22,8 @@ Options:
   --bind ADDRESS         the address to listen on (127.0.0.1), several in quotes; clients are told the
                          first one
   --password PASSWORD    the password of all servers and sentinels; empty for none
+  --user USER            the ACL user that the nodes log in as, with --password; required if --conf
+                         disables or restricts the default user
   --tls                  encrypt everything, with certificates of the group's own in the folder tls
                          of DIR; the ports are those of encrypted connections
   --conf FILE            settings for every node, in redis.conf syntax; the group keeps a copy
@@ -29,13 +31,13 @@ Options:
   --name NAME            the group's name, as sentinel clients ask for it (mymaster)
   --down-after MS        milliseconds without an answer after which a node is taken to be down (1000)
   --failover-timeout MS  milliseconds that a failover may take (10000)
-  --cluster              a Redis Cluster instead, in the folder redoubt-cluster on ports from 7000 on, with
-                         the meaning of --port, --bind, --password and --down-after unchanged
+  --cluster              run a Redis Cluster instead, in redoubt-cluster on ports from 7000; --nodes,
+                         --name, --sentinel-port and --failover-timeout do not apply
   --shards SHARDS        how many primaries share its keys (3)
   --replicas REPLICAS    how many replicas each of them has (1)
   --no-restart           do not restart a node that dies
-  --roll                 have the `up` that runs the group in DIR start its nodes again one after the other, as
-                         after an upgrade; clients lose nothing
+  --roll                 rolling upgrade: restart the nodes of the running group or cluster in DIR one
+                         at a time, with this binary; no acknowledged write is lost
   -h, --help             print this text
   -V, --version          print the version
 ";
@@ -49,6 +51,7 @@ pub(super) struct Options {
     pub(super) sentinel_port: Option<u16>,
     pub(super) bind: Option<String>,
     pub(super) password: Option<String>,
+    pub(super) user: Option<String>,
     pub(super) conf: Option<PathBuf>,
     pub(super) nodes: Option<u16>,
     pub(super) name: Option<String>,
@@ -65,7 +68,7 @@ pub(super) struct Options {
 /// What is asked for.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Asked {
-    Group(Options),
+    Group(Box<Options>),
     Help,
     Version,
 }
@@ -110,6 +113,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Asked, String> {
             "conf" => parser.value().map(|conf| options.conf = Some(conf.into())),
             "bind" => text().map(|bind| options.bind = Some(bind)),
             "password" => text().map(|password| options.password = Some(password)),
+            "user" => text().map(|user| options.user = Some(user)),
             "name" => text().map(|name| options.name = Some(name)),
             "port" => number(&mut parser, &mut options.port),
             "sentinel-port" => number(&mut parser, &mut options.sentinel_port),
@@ -125,7 +129,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<Asked, String> {
             error => format!("--{name}: {error}"),
         })?;
     }
-    options.settle().map(Asked::Group)
+    options.settle().map(Box::new).map(Asked::Group)
 }
 
 impl Options {
@@ -136,9 +140,6 @@ impl Options {
             ("--name", self.name.is_some()),
             ("--sentinel-port", self.sentinel_port.is_some()),
             ("--failover-timeout", self.failover_timeout.is_some()),
-            ("--conf", self.conf.is_some()),
-            ("--tls", self.tls),
-            ("--roll", self.roll),
         ];
         let of_clusters =
             [("--shards", self.shards.is_some()), ("--replicas", self.replicas.is_some())];
@@ -151,16 +152,6 @@ impl Options {
             self.dir = if self.cluster { "redoubt-cluster" } else { "redoubt-group" }.into();
         }
         Ok(self)
-    }
-
-    /// Whether it is said what a cluster is to be, which is settled once it is there.
-    pub(super) fn says_what_a_cluster_is(&self) -> bool {
-        self.port.is_some()
-            || self.bind.is_some()
-            || self.password.is_some()
-            || self.down_after.is_some()
-            || self.shards.is_some()
-            || self.replicas.is_some()
     }
 }
 
@@ -185,7 +176,7 @@ mod tests {
     fn every_option_that_the_help_names_is_known() {
         let names = HELP.lines().filter_map(|line| line.trim_start().strip_prefix("--"));
         let names: Vec<&str> = names.filter_map(|rest| rest.split(' ').next()).collect();
-        assert_eq!(names.len(), 16);
+        assert_eq!(names.len(), 17);
         for name in names {
             let value =
                 if ["no-restart", "tls", "roll", "cluster"].contains(&name) { "" } else { "7" };
@@ -207,7 +198,7 @@ mod tests {
             ..Options::default()
         };
         let found = read("--dir d --port=7 --password= --no-restart");
-        assert_eq!(found, Ok(Asked::Group(expected)));
+        assert_eq!(found, Ok(Asked::Group(Box::new(expected))));
     }
 
     #[test]

@@ -13,24 +13,35 @@ const NODES: u16 = 3;
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 const NAME: &str = "mymaster";
+const CLUSTER_PORT: u16 = 7000;
+const SHARDS: u16 = 3;
+/// The default number of replicas per shard.
+pub(super) const REPLICAS: u16 = 1;
+/// The cluster bus of a node listens on the node's port plus this offset.
+pub(super) const BUS_OFFSET: u16 = 10_000;
 const HERE: &str = "127.0.0.1";
 
 /// A group as it is to run.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
+    /// Whether the nodes form a cluster, which has no sentinels.
+    pub(super) is_cluster: bool,
     /// As sentinel clients ask for it.
     pub(super) name: String,
     /// Where the nodes listen, as `bind` writes it.
     pub(super) bind: Vec<String>,
     /// The address under which the nodes know each other, and clients are told of them.
     pub(super) host: String,
-    /// Each node's port, and that of its sentinel.
+    /// Each node's port, and that of its sentinel (0 in a cluster).
     pub(super) ports: Vec<(u16, u16)>,
     /// What the servers and what the sentinels ask for; empty for nothing.
     pub(super) passwords: (String, String),
+    /// The ACL user that the nodes log in as; empty for the default user.
+    pub(super) user: String,
     /// Whether everything is encrypted.
     pub(super) is_encrypted: bool,
-    /// Whether the passwords are set anew.
+    /// Whether the passwords and the user are written to the files.
     pub(super) changes_passwords: bool,
     /// Whether the group has had fewer nodes.
     pub(super) adds_nodes: bool,
@@ -63,22 +74,40 @@ impl Plan {
             Some(text) => text.split_whitespace().map(str::to_owned).collect(),
             None => first.map_or_else(|| vec![HERE.to_owned()], NodeFiles::bind),
         };
-        let ports = ports(options, old)?;
+        let ports = match (options.cluster, old.is_cluster()) {
+            (false, false) => ports(options, old)?,
+            (true, true) => existing_cluster_ports(options, old, &bind)?,
+            (true, false) if old.count == 0 => new_cluster_ports(options)?,
+            (_, is_cluster) => {
+                let (kind, remedy) =
+                    if is_cluster { ("cluster", "add") } else { ("group", "omit") };
+                let dir = options.dir.display();
+                return Err(format!(
+                    "{dir} contains a {kind}: {remedy} --cluster, or choose another --dir"
+                ));
+            }
+        };
         let plan = Plan {
+            is_cluster: options.cluster,
+            user: options.user.clone().or_else(|| first.map(NodeFiles::user)).unwrap_or_default(),
             name: name(options, first)?,
             host: told_address(&bind)?,
             bind,
             adds_nodes: old.count > 0 && ports.len() > usize::from(old.count),
             ports,
             is_encrypted: options.tls || first.is_some_and(NodeFiles::is_encrypted),
-            changes_passwords: password.is_some(),
+            changes_passwords: password.is_some() || options.user.is_some(),
             passwords: match password {
+                Some(password) if options.cluster => (password, String::new()),
                 Some(password) => (password.clone(), password),
                 None => first.map(NodeFiles::passwords).unwrap_or_default(),
             },
             down_after: options.down_after,
             failover_timeout: options.failover_timeout,
         };
+        if !plan.user.is_empty() && plan.passwords.0.is_empty() {
+            return Err(format!("the user {} requires a --password", plan.user));
+        }
         let settings = shared.or_else(|| first.map(NodeFiles::settings));
         let is_protected = settings.is_none_or(|settings| settings.protected_mode.get());
         if is_protected && !plan.is_here_alone() && plan.passwords.0.is_empty() {
@@ -191,6 +220,54 @@ fn ports(options: &Options, old: &Found) -> Result<Vec<(u16, u16)>, String> {
         );
     }
     Ok(servers.into_iter().zip(sentinels).collect())
+}
+
+/// The number of nodes that `--shards` and `--replicas` specify.
+fn cluster_size(options: &Options) -> u16 {
+    let per_shard = options.replicas.unwrap_or(REPLICAS).saturating_add(1);
+    options.shards.unwrap_or(SHARDS).saturating_mul(per_shard)
+}
+
+fn new_cluster_ports(options: &Options) -> Result<Vec<(u16, u16)>, String> {
+    let (first, count) = (options.port.unwrap_or(CLUSTER_PORT), cluster_size(options));
+    if !(1..=NODES_MAX).contains(&count) {
+        return Err(format!("--shards and --replicas must come to 1 to {NODES_MAX} nodes"));
+    }
+    if first == 0 || first.checked_add(count + BUS_OFFSET).is_none() {
+        return Err("the ports of all nodes must lie between 1 and 55535: see --port".to_owned());
+    }
+    Ok((first..first + count).map(|port| (port, 0)).collect())
+}
+
+/// The addresses and the size of a cluster are also in each node's `nodes.conf`, so options may only repeat them.
+fn existing_cluster_ports(
+    options: &Options,
+    old: &Found,
+    bind: &[String],
+) -> Result<Vec<(u16, u16)>, String> {
+    let ports: Vec<(u16, u16)> = (0..old.count).filter_map(|index| old.ports(index)).collect();
+    let timeout =
+        old.first().map(|first| first.settings().cluster_node_timeout.get().unsigned_abs());
+    let has_size = options.shards.or(options.replicas).is_some();
+    let changes = [
+        ("--port", options.port.is_some() && options.port != ports.first().map(|first| first.0)),
+        ("--bind", old.first().is_some_and(|first| first.bind() != bind)),
+        ("--down-after", options.down_after.is_some() && options.down_after != timeout),
+        ("--shards or --replicas", has_size && cluster_size(options) != old.count),
+    ];
+    match changes.iter().find(|(_, is_changed)| *is_changed) {
+        Some((option, _)) => Err(fixed_in_cluster(option, options)),
+        None => Ok(ports),
+    }
+}
+
+/// The error for an `option` that would change an existing cluster.
+pub(super) fn fixed_in_cluster(option: &str, options: &Options) -> String {
+    format!(
+        "cannot change {option} of the existing cluster in {}: use redoubt cli --cluster, or edit the nodes' \
+         redoubt.conf",
+        options.dir.display()
+    )
 }
 
 /// The address of `bind` that others are told: the first one. For all addresses it is the first of this

@@ -1,83 +1,237 @@
-//! `redoubt up --roll`: the nodes of a running group are started again one after the other, as after an upgrade.
+//! `redoubt up --roll`: a rolling upgrade of a running group or cluster.
 //!
-//! This process stops them, and the `up` that runs the group starts them again, with the program and the files that are
-//! there by then. The primary comes last, and hands its role over before it ends. The next node waits until the group
-//! is whole.
+//! This process stops one node at a time, and the supervisor restarts it with this process's binary and the current files.
+//! Replicas come first, and the next node waits until all nodes are healthy.
+//!
+//! Invariant: a primary that has a replica becomes a replica before it exits, so no acknowledged write is lost. In a group, the
+//! embedded sentinel performs that switchover on SIGTERM. In a cluster, this process runs CLUSTER FAILOVER first.
 
-use super::files::{NodeFiles, enter};
+use super::cluster;
+use super::crew::NEXT_BINARY;
+use super::files::{NodeFiles, cannot, enter};
 use super::found::Found;
 use super::group::{self, Node};
-use super::observe::{NodeView, Observer, Role};
+use super::observe::{self, NodeView, Role, ask};
+use super::options::Options;
 use super::papers::Papers;
 use super::process::Process;
 use super::screen::Screen;
+use super::shared::{self, Shared};
 use base::Millis;
 use rustix::process::Signal;
+use std::fs;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
+use wireclient::member::Member;
 
 /// How long a node may take to come back: it loads its data.
 const RETURN_MAX: Millis = Millis(600_000);
-/// Between two looks.
+/// How long a switchover in a cluster may take before it is requested again.
+const SWITCHOVER_MAX: Millis = Millis(10_000);
+/// How often a switchover is requested.
+const SWITCHOVER_ATTEMPTS: usize = 3;
+/// How long a demoted primary keeps running, so that its clients receive MOVED instead of a connection error.
+const REDIRECT_PERIOD: Duration = Duration::from_millis(500);
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Rolls the group in `dir`.
+/// Rolls the group or cluster in `options.dir`.
 ///
 /// # Errors
 /// One line; the nodes that are left go on as they were.
-pub(super) fn run(dir: &Path) -> Result<(), String> {
-    let dir = dir.canonicalize().map_err(|error| super::files::cannot("use", dir, &error))?;
+pub(super) fn run(options: &Options) -> Result<(), String> {
+    let dir = options.dir.canonicalize().map_err(|error| cannot("use", &options.dir, &error))?;
     if !group::is_run(&dir) {
         return Err(format!("no `up` runs the group in {}; start it instead", dir.display()));
     }
+    let shared = options.conf.as_deref().map(Shared::read).transpose()?;
     let found = Found::load(&dir)?;
     enter(&dir)?;
+    check_unchanged(options, shared.as_ref(), &found, &dir)?;
     let is_encrypted = found.first().is_some_and(NodeFiles::is_encrypted);
     let tls = is_encrypted.then(|| Papers::of(&dir).connector()).transpose()?;
     let nodes = found.iter().map(|(_, files)| Node::of(files, tls.as_ref()));
     let nodes = nodes.collect::<Result<Vec<Node>, String>>()?;
-    let mut screen = Screen::default();
-    let views = wait_until_whole(&nodes)?;
-    let mut order: Vec<usize> = (0..nodes.len()).collect();
-    order.sort_by_key(|&index| views[index].role == Role::Primary);
-    for index in order {
-        let node = &nodes[index];
-        let process = Process::left_behind(&node.folder, node.server_door())?;
-        let mut process = process.ok_or_else(|| format!("node-{index} does not run"))?;
-        screen.tell(&[format!("node-{index} is started again")]);
-        process.signal(Signal::TERM);
-        while process.ended().is_none() {
-            thread::sleep(LOOK);
+    let (is_cluster, mut screen) = (found.is_cluster(), Screen::default());
+    observe::check_access(&nodes.iter().map(observe::server).collect::<Vec<_>>())?;
+    let mut views = wait_until_healthy(&nodes, is_cluster)?;
+    if is_cluster {
+        check_durable(&nodes, &views)?;
+    }
+    let mut pending: Vec<usize> = (0..nodes.len()).collect();
+    // Roles can change during the roll, so the next node is chosen by its current role.
+    while let Some(index) =
+        pending.iter().copied().min_by_key(|&index| views[index].role == Role::Primary)
+    {
+        pending.retain(|&other| other != index);
+        if is_cluster && views[index].role == Role::Primary {
+            switch_over(&nodes, index, &mut screen)?;
         }
-        wait_until_whole(&nodes)?;
+        screen.tell(&[format!("node-{index} is started again")]);
+        views = restart(&nodes, index, is_cluster, &mut screen)?;
     }
     screen.tell(&[format!("all {} nodes have been started again", nodes.len())]);
     Ok(())
 }
 
-/// What the nodes say once all of them serve and one is the primary.
-fn wait_until_whole(nodes: &[Node]) -> Result<Vec<NodeView>, String> {
-    let began = base::clock::monotonic();
-    loop {
-        let views = nodes.iter().map(|node| {
-            let mut view = NodeView::default();
-            Observer::default().ask_server(node, &mut view);
-            view
-        });
-        let views: Vec<NodeView> = views.collect();
-        let is_primary = |view: &NodeView| view.role == Role::Primary;
-        let lacks =
-            views.iter().position(|view| !view.serves || !is_primary(view) && !view.is_linked);
-        if lacks.is_none() && views.iter().filter(|view| is_primary(view)).count() == 1 {
-            return Ok(views);
+/// Refuses options that the roll would ignore. Repeating the options of the start is allowed.
+fn check_unchanged(
+    options: &Options,
+    shared: Option<&Shared>,
+    found: &Found,
+    dir: &Path,
+) -> Result<(), String> {
+    if shared.is_some_and(|shared| !shared.is_in(dir)) {
+        let copy = dir.join(shared::NAME);
+        return Err(format!("--roll cannot change --conf: edit {}, then roll", copy.display()));
+    }
+    let Some(first) = found.first() else { return Ok(()) };
+    let differs =
+        |option: &Option<String>, value: String| option.as_ref().is_some_and(|new| *new != value);
+    let changes = [
+        ("--tls", options.tls && !first.is_encrypted()),
+        ("--password", differs(&options.password, first.passwords().0)),
+        ("--user", differs(&options.user, first.user())),
+    ];
+    match changes.iter().find(|(_, is_changed)| *is_changed) {
+        Some((name, _)) => {
+            Err(format!("--roll cannot change {name}: stop `up`, and start it with {name}"))
         }
-        if base::clock::monotonic().since(began) > RETURN_MAX {
-            let who = lacks.map_or("a primary".to_owned(), |index| format!("node-{index}"));
+        None => Ok(()),
+    }
+}
+
+/// Refuses to roll a cluster in which a restart would lose the data of a shard.
+fn check_durable(nodes: &[Node], views: &[NodeView]) -> Result<(), String> {
+    for (index, node) in nodes.iter().enumerate() {
+        if views[index].role != Role::Primary || replica_of(nodes, index)?.is_some() {
+            continue;
+        }
+        let is_set_to = |name: &str, value: &str| {
+            let reply = ask(&mut None, node.server_door(), &["CONFIG", "GET", name]);
+            reply.and_then(|reply| observe::field_of(&reply, name)).is_some_and(|set| set == value)
+        };
+        if is_set_to("save", "") && is_set_to("appendonly", "no") {
             return Err(format!(
-                "the group is not whole: {who} is missing; see redoubt.log in its folder"
+                "cannot restart node-{index} without losing its data: add a replica, or enable save or appendonly"
             ));
         }
+    }
+    Ok(())
+}
+
+/// The index of a replica of the cluster's primary `index`, if one is among `nodes`.
+fn replica_of(nodes: &[Node], index: usize) -> Result<Option<usize>, String> {
+    let members = poll(RETURN_MAX, || {
+        let own =
+            nodes.iter().map(|node| cluster::members(node)?.into_iter().find(Member::is_myself));
+        own.collect::<Option<Vec<Member>>>()
+            .ok_or("a node does not reply to CLUSTER NODES".to_owned())
+    })?;
+    Ok(members.iter().position(|member| member.primary.as_ref() == Some(&members[index].id)))
+}
+
+/// Makes the cluster's primary `index` a replica of one of its replicas.
+fn switch_over(nodes: &[Node], index: usize, screen: &mut Screen) -> Result<(), String> {
+    let Some(target) = replica_of(nodes, index)? else {
+        screen.tell(&[format!(
+            "node-{index} has no replica: its slots are unavailable while it restarts"
+        )]);
+        return Ok(());
+    };
+    screen.tell(&[format!("switchover from node-{index} to node-{target}")]);
+    let mut cause = "timed out".to_owned();
+    for _ in 0..SWITCHOVER_ATTEMPTS {
+        let reply = ask(&mut None, nodes[target].server_door(), &["CLUSTER", "FAILOVER"]);
+        if let Some(error) = reply.as_ref().and_then(resp::Value::as_error) {
+            cause = error.into_owned();
+        }
+        let is_demoted = || observe::server(&nodes[index]).role == Role::Replica;
+        if poll(SWITCHOVER_MAX, || is_demoted().then_some(()).ok_or(String::new())).is_ok() {
+            wait_until_healthy(nodes, true)?;
+            thread::sleep(REDIRECT_PERIOD);
+            return Ok(());
+        }
+    }
+    Err(format!(
+        "the switchover from node-{index} to node-{target} failed ({cause}); see redoubt.log in their directories"
+    ))
+}
+
+/// Has the supervisor restart a node with this binary, and returns the state once all nodes are healthy again.
+fn restart(
+    nodes: &[Node],
+    index: usize,
+    is_cluster: bool,
+    screen: &mut Screen,
+) -> Result<Vec<NodeView>, String> {
+    let node = &nodes[index];
+    let process = Process::left_behind(&node.folder, node.server_door())?;
+    let mut process = process.ok_or_else(|| format!("node-{index} does not run"))?;
+    let request = node.folder.join(NEXT_BINARY);
+    // Without /proc the path is unknown, and the supervisor runs the binary by its own path.
+    if let Ok(binary) = std::env::current_exe() {
+        fs::write(&request, binary.as_os_str().as_encoded_bytes())
+            .map_err(|error| cannot("write", &request, &error))?;
+    }
+    process.signal(Signal::TERM);
+    while process.ended().is_none() {
         thread::sleep(LOOK);
+    }
+    let views = wait_until_healthy(nodes, is_cluster);
+    if fs::remove_file(&request).is_ok() && views.is_ok() {
+        screen.tell(&[format!(
+            "warning: node-{index} still runs its previous binary; restart `up` itself to upgrade it"
+        )]);
+    }
+    views
+}
+
+fn wait_until_healthy(nodes: &[Node], is_cluster: bool) -> Result<Vec<NodeView>, String> {
+    let healthy = poll(RETURN_MAX, || {
+        let views: Vec<NodeView> = nodes.iter().map(observe::server).collect();
+        find_problem(nodes, &views, is_cluster).map_or(Ok(views), Err)
+    });
+    healthy.map_err(|problem| {
+        format!("the nodes are not healthy: {problem}; see redoubt.log in their directories")
+    })
+}
+
+/// What makes it unsafe to stop a node now.
+fn find_problem(nodes: &[Node], views: &[NodeView], is_cluster: bool) -> Option<String> {
+    let is_primary = |view: &NodeView| view.role == Role::Primary;
+    let is_missing = |view: &NodeView| !view.serves || !is_primary(view) && !view.is_linked;
+    if let Some(index) = views.iter().position(is_missing) {
+        return Some(format!("node-{index} is missing"));
+    }
+    if !is_cluster {
+        let primaries = views.iter().filter(|view| is_primary(view)).count();
+        return (primaries != 1).then(|| format!("the group has {primaries} primaries"));
+    }
+    // Every node votes in a switchover, and sends clients to the primaries that it has on record.
+    let roles = |node: &Node| {
+        let is_failing = |member: &Member| member.has_flag("fail") || member.has_flag("fail?");
+        let role = |member: Member| (is_failing(&member), member.id, member.primary);
+        let mut roles: Vec<_> = cluster::members(node)?.into_iter().map(role).collect();
+        roles.sort_unstable();
+        cluster::is_ok(node).then_some(roles)
+    };
+    let first = roles(nodes.first()?);
+    let agree = first.is_some() && nodes.iter().skip(1).all(|node| roles(node) == first);
+    (!agree).then(|| "the cluster is down, or its nodes disagree about roles".to_owned())
+}
+
+/// Repeats `attempt` until it succeeds.
+///
+/// # Errors
+/// The last error of `attempt`, after `timeout`.
+fn poll<T>(timeout: Millis, attempt: impl Fn() -> Result<T, String>) -> Result<T, String> {
+    let deadline = base::clock::monotonic() + timeout;
+    loop {
+        match attempt() {
+            Err(_) if base::clock::monotonic() < deadline => thread::sleep(LOOK),
+            result => return result,
+        }
     }
 }

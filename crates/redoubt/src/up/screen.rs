@@ -2,6 +2,9 @@
 
 use std::io::{self, IsTerminal, Write};
 
+/// The width of a terminal that does not report one.
+const COLUMNS_DEFAULT: usize = 80;
+
 /// Standard output.
 #[derive(Debug)]
 pub(super) struct Screen {
@@ -22,6 +25,11 @@ impl Screen {
         self.is_live
     }
 
+    /// The width at which to wrap commands; unlimited if the output is not a terminal.
+    pub(super) fn wrap_columns(&self) -> usize {
+        if self.is_live { columns() } else { usize::MAX }
+    }
+
     /// Writes what has happened just now.
     pub(super) fn tell(&mut self, lines: &[String]) {
         // A log is read on other days as well.
@@ -39,11 +47,14 @@ impl Screen {
         }
     }
 
-    /// Draws the table over the one before.
+    /// Draws the table over the one before. Rows are truncated, because a wrapped row could not be erased.
     pub(super) fn draw(&mut self, rows: &[String]) {
         if self.drawn != rows {
             let erase = self.erase();
-            print(&format!("{erase}{}\n", rows.join("\n")));
+            let columns = columns();
+            let cut: Vec<String> =
+                rows.iter().map(|row| row.chars().take(columns).collect()).collect();
+            print(&format!("{erase}{}\n", cut.join("\n")));
             self.drawn = rows.to_vec();
         }
     }
@@ -53,6 +64,14 @@ impl Screen {
         let lines = std::mem::take(&mut self.drawn).len();
         if lines == 0 { String::new() } else { format!("\x1b[{lines}A\x1b[J") }
     }
+}
+
+/// The width of the terminal.
+pub(super) fn columns() -> usize {
+    let size = rustix::termios::tcgetwinsize(io::stdout()).ok();
+    size.map(|size| usize::from(size.ws_col))
+        .filter(|&columns| columns > 0)
+        .unwrap_or(COLUMNS_DEFAULT)
 }
 
 fn print(text: &str) {

@@ -8,14 +8,19 @@ use conf::Settings;
 use std::path::Path;
 
 /// The name of the copy in the group's folder.
-const NAME: &str = "shared.conf";
+pub(super) const NAME: &str = "shared.conf";
 const HEAD: &str = "\
 # The settings of all nodes of this group. `redoubt up --conf FILE` puts a copy of FILE here.
 ";
 /// What `up` sets for each node. `requirepass` and `masterauth` of the file count like `--password`.
 const OWN: &[&str] = &[
     "bind",
+    "cluster-announce-bus-port",
+    "cluster-announce-port",
+    "cluster-announce-tls-port",
+    "cluster-config-file",
     "cluster-enabled",
+    "cluster-port",
     "daemonize",
     "dir",
     "logfile",

@@ -8,7 +8,7 @@ use super::observe::{NodeView, Role};
 use base::Millis;
 
 /// How long something must have been wrong to be told.
-const PATIENCE: Millis = Millis(3_000);
+pub(super) const PATIENCE: Millis = Millis(3_000);
 /// How long a primary that came back must have stayed: the others may be electing another.
 const SETTLED: Millis = Millis(2_000);
 /// How long the group may be without a primary before the reason is looked for.
@@ -103,6 +103,7 @@ impl Story {
         if self.is_hurt
             && self.was_whole
             && self.lost.is_none()
+            && views.iter().all(|view| view.rejection.is_none())
             && what_is_missing(group, views).is_none()
         {
             self.is_hurt = false;

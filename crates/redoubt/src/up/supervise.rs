@@ -1,10 +1,10 @@
 //! Starting, watching, restarting and stopping the nodes.
 
 use super::crew::Crew;
-use super::files::NodeFiles;
 use super::group::Group;
-use super::observe::{NodeView, Observer};
+use super::observe::{self, NodeView, Observer};
 use super::process::Process;
+use super::rejections::Rejections;
 use super::screen::Screen;
 use super::story::{self, Story};
 use super::{table, welcome};
@@ -37,7 +37,7 @@ pub(super) fn stop_signal() -> Result<Arc<AtomicBool>, String> {
 /// Runs the group until a signal ends it. `left_behind` are the nodes that run already.
 ///
 /// # Errors
-/// One line if a node cannot be started at all; the others have been stopped then.
+/// One line if a node cannot be started at all, or the nodes deny access; all have been stopped then.
 pub(super) fn run(
     group: &Group,
     left_behind: Vec<Option<Process>>,
@@ -55,14 +55,13 @@ pub(super) fn run(
         views: vec![NodeView::default(); group.nodes.len()],
         asked: Millis(0),
         story: Story::new(group.nodes.len()),
+        rejections: Rejections::new(group.nodes.len()),
         screen: Screen::default(),
     };
     supervisor.screen.tell(&group.notes);
     supervisor.busy = Some(manager.busy("Starting the nodes"));
     let result = supervisor.crew.start(left_behind, &mut supervisor.screen);
-    if result.is_ok() {
-        supervisor.watch(&stop);
-    }
+    let result = result.and_then(|()| supervisor.watch(&stop));
     supervisor.busy = None;
     manager.stopping();
     supervisor.busy = Some(manager.busy("Stopping the nodes"));
@@ -82,11 +81,12 @@ struct Supervisor<'a> {
     /// When the servers were last asked.
     asked: Millis,
     story: Story,
+    rejections: Rejections,
     screen: Screen,
 }
 
 impl Supervisor<'_> {
-    fn watch(&mut self, stop: &AtomicBool) {
+    fn watch(&mut self, stop: &AtomicBool) -> Result<(), String> {
         let began = base::clock::monotonic();
         let mut told_late = false;
         while !stop.load(Ordering::Acquire) {
@@ -95,9 +95,10 @@ impl Supervisor<'_> {
                 self.story.node_ended(now, index);
             }
             self.look();
-            let now = base::clock::monotonic();
-            let lines = self.story.update(self.group, now, &self.views);
-            self.screen.tell(&lines);
+            if self.busy.is_some() {
+                observe::check_access(&self.views)?;
+            }
+            self.report(base::clock::monotonic());
             // Who waits for the service need not wait for a replica that cannot start.
             if self.busy.is_some() && self.story.primary.is_some() {
                 self.busy = None;
@@ -119,6 +120,17 @@ impl Supervisor<'_> {
             }
             thread::sleep(Duration::from_millis(LOOK_MS));
         }
+        Ok(())
+    }
+
+    /// Prints what has changed, and after a failover how to reach the new primary.
+    fn report(&mut self, now: Millis) {
+        let before = self.story.last_failover;
+        self.screen.tell(&self.story.update(self.group, now, &self.views));
+        if let Some(failover) = self.story.last_failover.filter(|&last| Some(last) != before) {
+            welcome::show_cli(self.group, failover.to, &mut self.screen);
+        }
+        self.screen.tell(&self.rejections.update(now, &self.views));
     }
 
     /// Asks the sentinels, and the servers if anything has happened or it is time.
@@ -127,7 +139,9 @@ impl Supervisor<'_> {
         let nodes = self.group.nodes.iter().zip(&mut self.observers).zip(&mut self.views);
         nodes.for_each(|((node, observer), view)| observer.ask_sentinel(self.group, node, view));
         let now = base::clock::monotonic();
-        let is_calm = self.views == before && self.story.is_calm(self.group, &self.views);
+        let is_calm = self.views == before
+            && self.story.is_calm(self.group, &self.views)
+            && !self.rejections.is_pending();
         if !is_calm || now.since(self.asked) >= REST {
             self.asked = now;
             let nodes = self.group.nodes.iter().zip(&mut self.observers).zip(&mut self.views);
@@ -138,23 +152,12 @@ impl Supervisor<'_> {
     /// Says that clients can come, with the lines to paste into a program.
     fn tell_ready(&mut self) {
         if let Some(primary) = self.story.primary {
-            self.screen.tell_block(&welcome::lines(self.group, primary));
+            welcome::show_group(self.group, primary, &mut self.screen);
         }
     }
 
     /// Stops the primary last, so that it finds nobody to hand its role to and keeps it.
     fn stop_all(&mut self) {
-        self.screen.tell(&["stopping".to_owned()]);
-        let last = self.story.primary;
-        let others: Vec<usize> =
-            (0..self.group.nodes.len()).filter(|&index| Some(index) != last).collect();
-        self.crew.stop(&others, &mut self.screen);
-        self.crew.stop(last.as_slice(), &mut self.screen);
-        for node in &self.group.nodes {
-            if let Err(error) = NodeFiles::forget_place(&node.folder) {
-                self.screen.tell(&[error]);
-            }
-        }
-        self.screen.tell(&["stopped".to_owned()]);
+        self.crew.stop_all(self.story.primary, &mut self.screen);
     }
 }

@@ -3,9 +3,7 @@
 use super::group::Group;
 use super::observe::{NodeView, Role};
 use super::story::{Story, seconds};
-
-/// Columns of a terminal that does not say how many it has.
-const COLUMNS_DEFAULT: usize = 80;
+use super::{rejections, screen};
 
 /// What is shown of each node.
 const HEADS: [&str; 7] = ["node", "role", "address", "process", "offset", "behind", "sentinel"];
@@ -14,8 +12,7 @@ const NUMBERS: std::ops::Range<usize> = 3..6;
 /// Columns that are left out of a terminal that is too narrow, the first one first.
 const SPARED: [&str; 3] = ["process", "offset", "sentinel"];
 
-/// The lines of the table, each no longer than the terminal is wide, so that none wraps. `processes` are
-/// the nodes' numbers, 0 for one that does not run.
+/// The lines of the table. `processes` are the nodes' numbers, 0 for one that does not run.
 pub(super) fn rows(
     group: &Group,
     views: &[NodeView],
@@ -51,17 +48,13 @@ pub(super) fn rows(
             or_none(believed),
         ]);
     }
-    let columns = rustix::termios::tcgetwinsize(std::io::stdout())
-        .map_or(COLUMNS_DEFAULT, |size| usize::from(size.ws_col).max(1));
-    let mut rows = lay_out(&cells, columns);
+    let mut rows = lay_out(&cells, screen::columns());
+    rows.extend(rejections::rows(views));
     let last = story.last_failover.map_or_else(
         || "none".to_owned(),
         |last| format!("node-{} -> node-{}, {}", last.from, last.to, seconds(last.took)),
     );
     rows.push(format!("last failover: {last}   (Ctrl-C saves and stops the group)"));
-    for row in &mut rows {
-        row.truncate(row.char_indices().nth(columns).map_or(row.len(), |(at, _)| at));
-    }
     rows
 }
 
@@ -124,5 +117,13 @@ mod tests {
             assert!(rows.iter().all(|row| row.len() <= 80), "{rows:#?}");
             assert_eq!(rows[1], expected);
         }
+    }
+
+    #[test]
+    fn the_table_shows_a_primary_that_rejects_writes() {
+        let rejection = Some("NOREPLICAS".to_owned());
+        let view = NodeView { serves: true, role: Role::Primary, rejection, ..NodeView::default() };
+        let rows = rows(&group::tests::group(7000, 1), &[view], &[1], &Story::new(1));
+        assert_eq!(rows[2], "node-0 rejects writes: NOREPLICAS");
     }
 }

@@ -1,93 +1,209 @@
-//! What is said once clients can come: the lines to paste into a program.
+//! The output once clients can connect: the ready line, the live page, and connection examples.
+//!
+//! The examples are longer than a terminal is wide, so they are written to `clients.txt`, and a terminal shows only its path.
+//! Other outputs, such as logs and pipes, also get the examples, one per line. Passwords are never printed.
 
+use super::files::cannot;
 use super::group::{Group, Node};
 use super::papers::Papers;
+use super::screen::Screen;
 use base::HostPort;
-use wireclient::Address;
+use wireclient::{Address, shell_word};
 
-/// The lines for the group whose primary is the node `primary`. Passwords themselves stay out of logs.
-pub(super) fn lines(group: &Group, primary: usize) -> Vec<String> {
-    let (name, nodes) = (&group.name, &group.nodes);
-    let Some(node) = nodes.get(primary) else { return Vec::new() };
+/// The file with the examples, in the group's directory.
+const EXAMPLES_FILE: &str = "clients.txt";
+/// The indentation of a continuation line.
+const INDENT: &str = "            ";
+
+/// Prints that the group is ready, with the node `primary` as its primary.
+pub(super) fn show_group(group: &Group, primary: usize, screen: &mut Screen) {
+    let node = &group.nodes[primary];
+    let heading = format!("group {} ready: primary {}", group.name, node.server);
+    show(group, node, heading, group_examples(group, node), screen);
+}
+
+/// Prints that the cluster is ready.
+pub(super) fn show_cluster(group: &Group, shards: usize, screen: &mut Screen) {
+    let Some(node @ Node { server: Address::Tcp(first), .. }) = group.nodes.first() else { return };
+    let heading = format!("cluster ready: {shards} shards, {} nodes", group.nodes.len());
+    show(group, node, heading, cluster_examples(node, first), screen);
+}
+
+/// Prints the shell command that connects to the node `index`.
+pub(super) fn show_cli(group: &Group, index: usize, screen: &mut Screen) {
+    screen.tell_block(&cli(group, &group.nodes[index], screen.wrap_columns()));
+}
+
+/// The options that `redoubt cli` requires for any node, apart from the password: each with its value.
+pub(super) fn cli_options(group: &Group) -> Vec<Vec<String>> {
+    let mut options = Vec::new();
+    if let Some(node) = group.nodes.first().filter(|node| !node.user.is_empty()) {
+        options.push(vec!["--user".to_owned(), node.user.clone()]);
+    }
+    if let Some(papers) = &group.papers {
+        options.push(vec!["--tls".to_owned()]);
+        let files = ["--cacert", "--cert", "--key"].into_iter().zip(client_files(papers));
+        options.extend(files.map(|(option, path)| vec![option.to_owned(), path]));
+    }
+    options
+}
+
+fn show(group: &Group, node: &Node, heading: String, clients: [String; 3], screen: &mut Screen) {
+    let (mut lines, mut examples, page) = (vec![heading], Vec::from(clients), page(node));
+    lines.extend(page.iter().map(|page| format!("  page      {page}")));
+    if let Some(papers) = &group.papers {
+        examples =
+            certificates(papers).into_iter().zip(examples).flat_map(<[String; 2]>::from).collect();
+        if let Some(page) = &page {
+            let note =
+                format!("requires a client certificate; {EXAMPLES_FILE} shows how to import it");
+            lines.push(format!("{INDENT}{note}"));
+            examples.extend(page_access(papers, page));
+        }
+    }
+    lines.extend(cli(group, node, screen.wrap_columns()));
+    let path = group.dir.join(EXAMPLES_FILE);
+    let written = std::fs::write(&path, examples.join("\n") + "\n");
+    lines.push(match &written {
+        Ok(()) => format!("  clients   {}", path.display()),
+        Err(error) => cannot("write", &path, error),
+    });
+    if !screen.is_live() || written.is_err() {
+        lines.extend(examples);
+    }
+    screen.tell_block(&lines);
+}
+
+/// The URL of the live page of `node`.
+fn page(node: &Node) -> Option<String> {
+    let Address::Tcp(at) = &node.server else { return None };
+    let scheme = if node.tls.is_some() { "https" } else { "http" };
+    let address = HostPort::new(at.host.clone(), node.metrics_port);
+    (node.metrics_port > 0).then(|| format!("{scheme}://{address}/"))
+}
+
+/// The shell command for `node`, continued with backslashes between options so that it fits into `columns`.
+fn cli(group: &Group, node: &Node, columns: usize) -> Vec<String> {
+    let redirects = if node.sentinel.is_none() { "-c " } else { "" };
+    let mut line = match &node.server {
+        Address::Tcp(at) => {
+            format!("  cli       redoubt cli {redirects}-h {} -p {}", at.host, at.port)
+        }
+        Address::Unix(path) => format!("  cli       redoubt cli -s {}", path.display()),
+    };
+    let mut lines = Vec::new();
+    for option in cli_options(group) {
+        let option = option.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
+        if format!("{line} {option} \\").chars().count() > columns {
+            lines.push(format!("{line} \\"));
+            line = format!("{INDENT}{option}");
+        } else {
+            line = format!("{line} {option}");
+        }
+    }
+    lines.push(line);
+    lines
+}
+
+/// `text` if the condition holds.
+fn given(holds: bool, text: &str) -> &str {
+    if holds { text } else { "" }
+}
+
+/// The credentials of a server, as arguments for redis-py, ioredis and go-redis.
+fn credentials(node: &Node) -> [String; 3] {
+    let (user, password) = (!node.user.is_empty(), !node.passwords.0.is_empty());
+    [
+        (", username=USER", ", password=PASSWORD"),
+        (", username: USER", ", password: PASSWORD"),
+        (", Username: USER", ", Password: PASSWORD"),
+    ]
+    .map(|(first, second)| [given(user, first), given(password, second)].concat())
+}
+
+fn group_examples(group: &Group, node: &Node) -> [String; 3] {
+    let name = &group.name;
     let list = |form: fn(&HostPort) -> String| {
-        let sentinels =
-            nodes.iter().filter_map(|node| node.sentinel.as_ref()).map(|sentinel| match sentinel {
-                Address::Tcp(at) => form(at),
-                Address::Unix(path) => path.display().to_string(),
-            });
+        let sentinels = group.nodes.iter().filter_map(|node| node.sentinel.as_ref());
+        let sentinels = sentinels.map(|sentinel| match sentinel {
+            Address::Tcp(at) => form(at),
+            Address::Unix(path) => path.display().to_string(),
+        });
         sentinels.collect::<Vec<_>>().join(", ")
     };
-    let (server, sentinel) = (!node.passwords.0.is_empty(), !node.passwords.1.is_empty());
-    let papers = group.papers.as_ref();
-    let given = |holds: bool, text: &'static str| if holds { text } else { "" };
-    let is_encrypted = papers.is_some();
-    let of_sentinel = match (is_encrypted, sentinel) {
+    let (is_encrypted, has_password) = (node.tls.is_some(), !node.passwords.1.is_empty());
+    let of_sentinel = match (is_encrypted, has_password) {
         (false, false) => "",
         (false, true) => ", sentinel_kwargs={'password': PASSWORD}",
         (true, false) => ", sentinel_kwargs=tls, **tls",
         (true, true) => ", sentinel_kwargs=dict(tls, password=PASSWORD), **tls",
     };
-    let python = given(server, ", password=PASSWORD");
-    let javascript = [
-        given(server, ", password: PASSWORD"),
-        given(sentinel, ", sentinelPassword: PASSWORD"),
-        given(is_encrypted, ", tls, sentinelTLS: tls, enableTLSForSentinelMode: true"),
-    ];
-    let go = [
-        given(server, ", Password: PASSWORD"),
-        given(sentinel, ", SentinelPassword: PASSWORD"),
-        given(is_encrypted, ", TLSConfig: config"),
-    ];
-    let of_clients = [
+    let [python, javascript, go] = credentials(node);
+    [
         format!(
             "  redis-py  Sentinel([{}]{of_sentinel}).master_for('{name}'{python})",
             list(|at| format!("('{}', {})", at.host, at.port))
         ),
         format!(
-            "  ioredis   new Redis({{ sentinels: [{}], name: '{name}'{} }})",
+            "  ioredis   new Redis({{ sentinels: [{}], name: '{name}'{javascript}{}{} }})",
             list(|at| format!("{{ host: '{}', port: {} }}", at.host, at.port)),
-            javascript.concat()
+            given(has_password, ", sentinelPassword: PASSWORD"),
+            given(is_encrypted, ", tls, sentinelTLS: tls, enableTLSForSentinelMode: true"),
         ),
         format!(
             "  go-redis  redis.NewFailoverClient(&redis.FailoverOptions{{MasterName: \"{name}\", \
-             SentinelAddrs: []string{{{}}}{}}})",
+             SentinelAddrs: []string{{{}}}{go}{}{}}})",
             list(|at| format!("\"{at}\"")),
-            go.concat()
+            given(has_password, ", SentinelPassword: PASSWORD"),
+            given(is_encrypted, ", TLSConfig: config"),
         ),
-    ];
-    let mut lines = vec![format!("group {name} ready: primary {}", node.server)];
-    lines.extend(page(node));
-    let Some(papers) = papers else {
-        lines.extend(of_clients);
-        return lines;
-    };
-    lines.push(of_shell(papers, &node.server));
-    lines.extend(certificates(papers).into_iter().zip(of_clients).flat_map(<[String; 2]>::from));
-    lines
+    ]
 }
 
-/// The live page of the group, at the node that speaks for it.
-pub(super) fn page(node: &Node) -> Option<String> {
-    let Address::Tcp(at) = &node.server else { return None };
-    let scheme = if node.tls.is_some() { "https" } else { "http" };
-    let place = HostPort::new(at.host.clone(), node.metrics_port);
-    (node.metrics_port > 0).then(|| format!("  page      {scheme}://{place}/"))
+fn cluster_examples(node: &Node, address: &HostPort) -> [String; 3] {
+    let (host, port, is_encrypted) = (&address.host, address.port, node.tls.is_some());
+    let [python, javascript, go] = credentials(node);
+    let javascript = javascript + given(is_encrypted, ", tls");
+    let javascript = javascript.strip_prefix(',');
+    let javascript = javascript.map(|options| format!(", {{ redisOptions: {{{options} }} }}"));
+    [
+        format!(
+            "  redis-py  RedisCluster(host='{host}', port={port}{python}{})",
+            given(is_encrypted, ", **tls")
+        ),
+        format!(
+            "  ioredis   new Redis.Cluster([{{ host: '{host}', port: {port} }}]{})",
+            javascript.unwrap_or_default()
+        ),
+        format!(
+            "  go-redis  redis.NewClusterClient(&redis.ClusterOptions{{Addrs: []string{{\"{address}\"}}{go}{}}})",
+            given(is_encrypted, ", TLSConfig: config")
+        ),
+    ]
 }
 
-fn of_shell(papers: &Papers, server: &Address) -> String {
-    let at = match server {
-        Address::Tcp(at) => format!("-h {} -p {}", at.host, at.port),
-        Address::Unix(path) => format!("-s {}", path.display()),
-    };
-    let path = |name: &str| papers.path(name).display().to_string();
-    let (ca, certificate, key) = (path("ca.crt"), path("client.crt"), path("client.key"));
-    format!("  cli       redoubt cli {at} --tls --cacert {ca} --cert {certificate} --key {key}")
+/// The paths of the CA certificate, the client certificate and its key.
+fn client_files(papers: &Papers) -> [String; 3] {
+    ["ca.crt", "client.crt", "client.key"].map(|name| papers.path(name).display().to_string())
+}
+
+/// How to open the live page, which requires a client certificate like every other port.
+fn page_access(papers: &Papers, page: &str) -> [String; 3] {
+    let [ca, certificate, key] = client_files(papers).map(|path| shell_word(&path));
+    [
+        format!("  curl      curl --cacert {ca} --cert {certificate} --key {key} {page}"),
+        format!(
+            "  browser   openssl pkcs12 -export -in {certificate} -inkey {key} -out client.p12"
+        ),
+        format!(
+            "  browser   import client.p12 as a personal certificate, and {ca} as a trusted CA"
+        ),
+    ]
 }
 
 /// How each of the languages reads the client's certificates, which its other line uses.
 fn certificates(papers: &Papers) -> [String; 3] {
-    let path = |name: &str| papers.path(name).display().to_string();
-    let (ca, certificate, key) = (path("ca.crt"), path("client.crt"), path("client.key"));
+    let [ca, certificate, key] = client_files(papers);
     [
         format!(
             "  redis-py  tls = dict(ssl=True, ssl_ca_certs='{ca}', ssl_certfile='{certificate}', \
@@ -102,4 +218,24 @@ fn certificates(papers: &Papers) -> [String; 3] {
              // pool with {ca}, pair of {certificate} and {key}"
         ),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::up::group;
+    use std::path::Path;
+
+    #[test]
+    fn the_shell_command_wraps_between_options() {
+        let mut group = group::tests::group(6379, 3);
+        group.papers = Some(Papers::of(Path::new("/home/me/my project/redoubt-group")));
+        let command = cli(&group, &group.nodes[0], usize::MAX).concat();
+        assert!(command.ends_with(" --key '/home/me/my project/redoubt-group/tls/client.key'"));
+        for columns in [80, 100, 132] {
+            let lines = cli(&group, &group.nodes[0], columns);
+            assert!(lines.iter().all(|line| line.len() <= columns), "{lines:#?}");
+            assert_eq!(lines.join("\n").replace(&format!("\\\n{INDENT}"), ""), command);
+        }
+    }
 }

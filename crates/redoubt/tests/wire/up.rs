@@ -242,8 +242,15 @@ fn the_nodes_of_a_running_group_are_started_again_one_after_the_other() {
     let (is_done, said) = roll();
     assert!(is_done, "{said} {}", up.said());
     assert!([0, 1].iter().all(|&index| up.process(index) != before[usize::from(index)]));
+    for index in 0..NODES {
+        // The supervisor is a copy; the nodes now run the binary of the roll.
+        let binary = fs::read_link(format!("/proc/{}/exe", up.process(index))).unwrap();
+        assert_eq!(binary, Path::new(Server::program()).canonicalize().unwrap());
+    }
     let new = up.primary();
     assert_ne!(new, primary);
+    let cli = format!("redoubt cli -h 127.0.0.1 -p {new}\n");
+    wait_until(|| up.said().contains(&cli), || up.said());
     assert_eq!(up.ask_at(new, &["get", "k"]), Value::Bulk(b"v".to_vec()));
     up.stop();
     let (is_done, said) = roll();
@@ -611,4 +618,171 @@ fn a_cluster_is_made_and_goes_on_with_its_slots() {
         assert!(supervisor.0.wait().unwrap().success(), "{}", said());
         TcpStream::connect(("127.0.0.1", port)).unwrap_err();
     }
+}
+
+#[test]
+fn nodes_that_deny_access_stop_up_until_a_user_is_given() {
+    let admin = "user admin on >s3cret ~* &* +@all\n";
+    let mut up = Up::start();
+    up.stop();
+    for (default, error) in
+        [("off", "NOAUTH"), ("on >other +@all", "NOAUTH"), ("on nopass +ping", "NOPERM")]
+    {
+        fs::write(up.dir.path().join("users.conf"), format!("user default {default}\n{admin}"))
+            .unwrap();
+        up.supervisor = Up::run(up.dir.path(), up.port, &["--conf", "users.conf"]);
+        assert!(!up.becomes_ready());
+        assert_eq!(up.supervisor.0.wait().unwrap().code(), Some(1));
+        let output = up.said();
+        let last = output.lines().last().unwrap();
+        assert!(last.contains(error) && last.contains("pass --user and --password"), "{output}");
+    }
+    fs::write(up.dir.path().join("users.conf"), format!("user default off\n{admin}")).unwrap();
+    // The second start uses the stored options.
+    for options in [&["--conf", "users.conf", "--user", "admin", "--password", "s3cret"][..], &[]] {
+        up.start_again(options);
+        let mut client = Client::new(TcpStream::connect((up.host, up.port)).unwrap());
+        assert!(client.call(&["auth", "s3cret"]).is_error());
+        assert!(client.call(&["auth", "admin", "s3cret"]).is_status("OK"));
+        assert!(client.call(&["set", "k", "v"]).is_status("OK"));
+        assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+        up.stop();
+    }
+}
+
+#[test]
+fn a_primary_that_rejects_writes_is_reported() {
+    let up = Up::start_with(&["--nodes", "2", "--conf", "extra.conf"], |dir| {
+        fs::write(dir.join("extra.conf"), "min-replicas-to-write 2\n").unwrap();
+    });
+    wait_until(|| up.said().contains("node-0 rejects writes: NOREPLICAS"), || up.said());
+    assert!(up.ask(0, &["config", "set", "min-replicas-to-write", "1"]).is_status("OK"));
+    wait_until(|| up.said().contains("node-0 no longer rejects writes"), || up.said());
+}
+
+/// A cluster in the directory `cluster`, which is stopped at the end of the test.
+struct UpCluster {
+    supervisor: Process,
+    dir: TempDir,
+}
+
+impl UpCluster {
+    fn start(conf: &str, options: &[&str]) -> UpCluster {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("extra.conf"), conf).unwrap();
+        let port = next_port().to_string();
+        let options = [&["--conf", "extra.conf", "--port", &port], options].concat();
+        let cluster = UpCluster { supervisor: UpCluster::spawn(dir.path(), &options), dir };
+        cluster.wait_until_ready();
+        cluster
+    }
+
+    fn command(dir: &Path, options: &[&str]) -> Command {
+        let mut command = Command::new(Server::program());
+        command.args(["up", "--cluster", "--dir", "cluster"]).args(options).current_dir(dir);
+        command
+    }
+
+    fn spawn(dir: &Path, options: &[&str]) -> Process {
+        let output = fs::File::create(dir.join("output")).unwrap();
+        let mut command = UpCluster::command(dir, options);
+        Process(command.stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap())
+    }
+
+    fn wait_until_ready(&self) {
+        wait_until(|| self.output().contains("cluster ready: "), || self.output());
+    }
+
+    fn output(&self) -> String {
+        fs::read_to_string(self.dir.path().join("output")).unwrap()
+    }
+
+    /// Runs the `cli` command that `up` has printed.
+    fn cli(&self, arguments: &[&str]) -> String {
+        let output = self.output();
+        let line = output.lines().find(|line| line.contains("redoubt cli ")).unwrap();
+        let mut command = Command::new(Server::program());
+        let reply = command.args(line.split_whitespace().skip(2)).args(arguments).output().unwrap();
+        String::from_utf8(reply.stdout).unwrap()
+    }
+
+    fn processes(&self, nodes: usize) -> Vec<String> {
+        let path = |index| self.dir.path().join(format!("cluster/node-{index}/redoubt.pid"));
+        (0..nodes).map(|index| fs::read_to_string(path(index)).unwrap()).collect()
+    }
+
+    fn stop(&mut self) {
+        if self.supervisor.0.try_wait().unwrap().is_none() {
+            self.supervisor.signal("INT");
+            self.supervisor.0.wait().unwrap();
+        }
+    }
+}
+
+impl Drop for UpCluster {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+#[test]
+fn a_tls_cluster_is_rolled_without_losing_a_write() {
+    let conf = "save \"\"\ncluster-node-timeout 15000\ncluster-port 1\n";
+    let cluster = UpCluster::start(conf, &["--tls"]);
+    let timeout = cluster.cli(&["config", "get", "cluster-node-timeout"]);
+    assert_eq!(timeout, "cluster-node-timeout\n15000\n");
+    assert!(cluster.output().contains("itself sets cluster-port"), "{}", cluster.output());
+    let before = cluster.processes(6);
+    let mut roll = UpCluster::command(cluster.dir.path(), &["--roll"]);
+    let mut roll = Process(roll.stdout(Stdio::null()).spawn().unwrap());
+    // One key for each shard. A reply may be missing, but an acknowledged value must never be returned again.
+    let mut counters = [("b", 0), ("c", 0), ("foo", 0)];
+    let mut increment = || {
+        let increment = |(key, last): &mut (&str, u64)| {
+            let Ok(value) = cluster.cli(&["incr", key]).trim().parse() else { return false };
+            assert!(value > *last, "{key}: {value} after {last}");
+            *last = value;
+            true
+        };
+        counters.iter_mut().map(increment).filter(|is_done| *is_done).count()
+    };
+    assert_eq!(increment(), 3);
+    while roll.0.try_wait().unwrap().is_none() {
+        increment();
+        // This limits the load; nothing depends on the duration.
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+    assert!(roll.0.wait().unwrap().success(), "{}", cluster.output());
+    assert_eq!(increment(), 3);
+    assert!(cluster.processes(6).iter().all(|process| !before.contains(process)));
+}
+
+#[test]
+fn an_existing_cluster_takes_new_settings_only_when_it_is_stopped() {
+    let mut cluster = UpCluster::start("save \"\"\n", &["--replicas", "0"]);
+    let error = |cluster: &UpCluster, options: &[&str]| {
+        let output = UpCluster::command(cluster.dir.path(), options).output().unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        String::from_utf8(output.stderr).unwrap()
+    };
+    fs::write(cluster.dir.path().join("extra.conf"), "maxmemory 50mb\n").unwrap();
+    for (options, expected) in [
+        (&["--roll"][..], "without losing its data"),
+        (&["--roll", "--tls"], "cannot change --tls"),
+        (&["--roll", "--conf", "extra.conf"], "cannot change --conf"),
+    ] {
+        let error = error(&cluster, options);
+        assert!(error.contains(expected), "{error}");
+    }
+    cluster.stop();
+    for options in [["--port", "1234"], ["--replicas", "2"], ["--bind", "127.0.0.2"]] {
+        let error = error(&cluster, &options);
+        assert!(error.contains("of the existing cluster"), "{error}");
+    }
+    let options = ["--replicas", "0", "--tls", "--conf", "extra.conf"];
+    cluster.supervisor = UpCluster::spawn(cluster.dir.path(), &options);
+    cluster.wait_until_ready();
+    assert_eq!(cluster.cli(&["config", "get", "maxmemory"]), "maxmemory\n52428800\n");
+    assert_eq!(cluster.cli(&["config", "get", "port"]), "port\n0\n");
+    wait_until(|| cluster.cli(&["set", "foo", "v"]) == "OK\n", || cluster.output());
 }

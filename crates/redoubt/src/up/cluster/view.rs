@@ -88,7 +88,6 @@ impl View {
             let own = format!("{} {}{}", name(primary, nodes), primary.address, state(primary));
             rows.push(format!("{:<14}{own:<26}{replicas}", primary.slots));
         }
-        rows.push("(Ctrl-C saves and stops the cluster)".to_owned());
         rows
     }
 }
