@@ -1,6 +1,6 @@
 //! Slots that change hands as a whole, while clients go on.
 
-use crate::cluster::{Node, cluster, start_in, start_with};
+use crate::cluster::{Node, cluster, cluster_with, start_in, start_with};
 use crate::server::{Client, ask, request, wait_until};
 use keyspace::Slot;
 use resp::value::Value;
@@ -196,8 +196,7 @@ fn a_source_that_starts_with_a_grant_in_its_file_serves_its_slots_once_the_targe
 
 #[test]
 fn a_running_script_finishes_before_the_slot_of_its_undeclared_key_moves() {
-    let nodes = cluster();
-    nodes[1].ok("config set busy-reply-threshold 10");
+    let nodes = cluster_with(&["--busy-reply-threshold", "10", "--cluster-node-timeout", "15000"]);
     let script = "repeat until redis.call('pubsub', 'numsub', ARGV[1])[2] > 0 \
                   return redis.call('incr', ARGV[1])";
     let eval = |keys: &[&str]| request(&[&["eval", script][..], keys].concat());
