@@ -111,7 +111,13 @@ impl Waiting {
     /// Whether the client only waits for another thread or node to execute its command, such as a script or MIGRATE.
     /// A blocking command is excluded even if it was forwarded: it may wait forever, and must end with its connection.
     pub fn is_executing(&self, table: &CommandTable) -> bool {
-        self.keys.is_empty() && !table.at(self.command).flags.has(Flag::Blocking)
+        let command = table.at(self.command);
+        let has_block_option = || {
+            self.request.request().words().iter().any(|word| word.eq_ignore_ascii_case(b"block"))
+        };
+        // XREAD and XREADGROUP block only with that option.
+        let may_block = || !command.full_name.starts_with("xread") || has_block_option();
+        self.keys.is_empty() && !(command.flags.has(Flag::Blocking) && may_block())
     }
 
     /// Monotonic time at which its request is to be run although nothing has changed.

@@ -88,3 +88,19 @@ fn without_it_clients_are_told_where_to_go() {
     assert_eq!(ask(&mut client, "get foo"), "Null");
     assert_eq!(ask(&mut client, "eval return(1) 1 foo"), "Integer(1)");
 }
+
+#[test]
+fn a_half_closed_client_gets_the_replies_of_forwarded_commands() {
+    let nodes = crate::cluster::cluster_with(&[
+        "--cluster-forward",
+        "yes",
+        "--cluster-node-timeout",
+        "15000",
+    ]);
+    let mut client = nodes[0].server.connect();
+    client
+        .send(b"INCR foo\r\nXREAD STREAMS {foo}s 0\r\nINCR foo\r\nBLPOP {foo}l 0\r\nINCR foo\r\n");
+    client.end_sending();
+    // As for a local key, the blocking command ends with the input.
+    assert_eq!(client.rest(), b":1\r\n*-1\r\n:2\r\n");
+}
