@@ -19,14 +19,15 @@ pub(super) fn lines(loaded: &Loaded) -> Result<Vec<UserLine>, LoadError> {
     }
     let commands = if loaded.sentinel_mode { sentinel::commands() } else { commands_of_servers() };
     let book = Rulebook { commands: &commands, all_channels: false };
-    let mut seen: Vec<&[u8]> = Vec::new();
+    let mut seen: Vec<(&conf::Origin, &[u8])> = Vec::new();
     for line in &loaded.users {
         let Some((name, rules)) = line.arguments.split_first() else { continue };
-        if seen.contains(&name.as_slice()) {
+        // A later file replaces the user of an earlier one: CONFIG REWRITE copies included users into the main file.
+        if seen.contains(&(&line.origin, name.as_slice())) {
             let text = "Duplicate user found. A user can only be defined once in config files";
             return Err(refused(line, name, text));
         }
-        seen.push(name);
+        seen.push((&line.origin, name));
         let rules = [&[b"reset".to_vec()], rules].concat();
         match Users::new(&book, b"").set(name, &rules, &book) {
             Ok(()) => {}
