@@ -6,7 +6,7 @@
 
 mod node;
 pub mod timeline;
-mod writes;
+pub mod writes;
 
 use crate::asker::{Asker, find, texts};
 use crate::collect::{self, Wanted};

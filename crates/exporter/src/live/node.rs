@@ -71,7 +71,7 @@ impl Node {
             ("version", json!(version)),
             ("keys", json!(keys.sum::<u64>())),
             ("slots", json!(slots(&cluster))),
-            ("rejects_writes", json!(writes::rejection(asker, &info))),
+            ("rejects_writes", json!(writes::rejection(&text, |words| asker.ask(words).ok()))),
             ("rejected", writes::counters(&info)),
             ("slow", slow(asker)),
         ] {

@@ -3,16 +3,19 @@
 //! A user that may not run CONFIG GET still sees the conditions that INFO alone proves. The page detects the others from
 //! the error counters.
 
-use crate::asker::{Asker, find, texts};
+use crate::asker::{find, texts};
 use crate::info::{Info, part};
+use resp::Value;
 use serde_json::json;
 use wireclient::slots::SLOTS;
 
 /// The error codes with which a primary rejects writes that are otherwise valid.
 const CODES: [&str; 5] = ["CLUSTERDOWN", "FAILED", "MISCONF", "NOREPLICAS", "OOM"];
 
-/// Queries the node and returns the error that a write would get, as an error code followed by the cause.
-pub(super) fn rejection(asker: &mut Asker, info: &Info<'_>) -> Option<String> {
+/// Returns the error that a write would get, as an error code followed by the cause. `info` is the node's INFO reply, and
+/// `query` sends it a command.
+pub fn rejection(info: &str, mut query: impl FnMut(&[&str]) -> Option<Value>) -> Option<String> {
+    let info = &Info::read(info);
     if info.get("role") != "master" {
         return None;
     }
@@ -24,10 +27,11 @@ pub(super) fn rejection(asker: &mut Asker, info: &Info<'_>) -> Option<String> {
     if info.get("rdb_last_bgsave_status") == "err" {
         names.extend(["save", "stop-writes-on-bgsave-error"]);
     }
-    let replies = names.iter().filter_map(|&name| asker.ask(&["CONFIG", "GET", name]).ok());
+    let replies = names.iter().filter_map(|&name| query(&["CONFIG", "GET", name]));
     let settings: Vec<_> = replies.flat_map(|reply| texts(&reply)).collect();
     let is_cluster = info.get("cluster_enabled") == "1";
-    let cluster = is_cluster.then(|| asker.text(&["CLUSTER", "INFO"]).ok()).flatten();
+    let cluster = is_cluster.then(|| query(&["CLUSTER", "INFO"])).flatten();
+    let cluster = cluster.as_ref().and_then(Value::as_text);
     evaluate(info, &settings, &Info::read(&cluster.unwrap_or_default()))
 }
 

@@ -134,9 +134,13 @@ impl<'a> Crew<'a> {
             let node = &mut self.members[index];
             if let Some(end) = node.process.as_mut().and_then(Process::ended) {
                 node.process = None;
+                // The wait gives sentinels time to elect a primary; a cluster's roll has already switched over.
+                let is_rolled = self.nodes[index].sentinel.is_none()
+                    && self.nodes[index].folder.join(NEXT_BINARY).exists();
                 let young = now.since(node.started) < LIVED;
                 let wait = if young { node.backoff } else { BACKOFF_FIRST };
                 node.backoff = Millis(wait.0 * 2).min(BACKOFF_MAX);
+                let wait = if is_rolled && !end.is_failure { Millis(0) } else { wait };
                 let next = if self.restarts {
                     node.restart_at = Some(now + wait);
                     format!("restarting it in {} ms", wait.0)

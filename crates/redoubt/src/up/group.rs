@@ -103,7 +103,7 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     fs::create_dir_all(&options.dir).map_err(|error| cannot("make", &error))?;
     let dir = options.dir.canonicalize().map_err(|error| cannot("use", &error))?;
     let lock = lock(&dir, |error| cannot("write to", &error))?;
-    let shared = options.conf.as_deref().map(Shared::read).transpose()?;
+    let shared = options.conf.as_deref().map(|path| Shared::read(path, &dir)).transpose()?;
     let old = Found::load(&dir)?;
     enter(&dir)?;
     let plan = Plan::new(options, &old, shared.as_ref().map(|shared| &shared.settings))?;
@@ -127,6 +127,7 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
     }
     let tls = plan.is_encrypted.then(|| papers.connector()).transpose()?;
     let is_portable = old.count == 0
+        || plan.is_cluster
         || shared.is_some()
         || old.iter().any(|(_, files)| files.is_portable() || files.is_moved());
     if is_portable {

@@ -3,7 +3,6 @@
 //! A server's share in this is seen by who watches it with MONITOR or counts its commands; a sentinel's is not.
 
 use super::group::{Group, Node};
-use super::rejections;
 use resp::value::Value;
 use std::time::Duration;
 use wireclient::info::field;
@@ -83,7 +82,8 @@ impl Observer {
 
     /// Asks a node's server about itself.
     pub(super) fn ask_server(&mut self, node: &Node, view: &mut NodeView) {
-        let request = ["INFO", "server", "memory", "replication", "persistence"];
+        let request =
+            ["INFO", "server", "memory", "replication", "persistence", "cluster", "keyspace"];
         let told = ask(&mut self.server, node.server_door(), &request);
         let error = told.as_ref().and_then(Value::as_error).map(std::borrow::Cow::into_owned);
         view.denial = error.filter(|error| DENIALS.iter().any(|code| error.starts_with(code)));
@@ -97,11 +97,8 @@ impl Observer {
         view.offset = field(&text, offset).and_then(|at| at.parse().ok()).unwrap_or_default();
         view.is_linked = field(&text, "master_link_status") == Some("up");
         view.serves = field(&text, "loading") == Some("0");
-        let setting = |name: &str| {
-            field_of(&ask(&mut self.server, node.server_door(), &["CONFIG", "GET", name])?, name)
-        };
-        view.rejection =
-            (role == Role::Primary).then(|| rejections::reason(&text, setting)).flatten();
+        let query = |words: &[&str]| ask(&mut self.server, node.server_door(), words);
+        view.rejection = exporter::live::writes::rejection(&text, query);
     }
 }
 

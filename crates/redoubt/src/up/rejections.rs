@@ -1,4 +1,4 @@
-//! Primaries that are up but reject writes: the reason, derived from INFO, and when to report it.
+//! Primaries that are up but reject writes: when to report them.
 //!
 //! A rejection is logged only after it has lasted for a few seconds, because a new primary normally returns NOREPLICAS until
 //! its replicas have connected. The table shows it at once.
@@ -6,7 +6,6 @@
 use super::observe::NodeView;
 use super::story::PATIENCE;
 use base::Millis;
-use wireclient::info::{field, number};
 
 /// The write state of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,37 +58,6 @@ pub(super) fn rows(views: &[NodeView]) -> impl Iterator<Item = String> {
     rows.filter_map(|(index, view)| Some(line(index, view.rejection.as_ref()?)))
 }
 
-/// Why the primary that returned `info` rejects writes. `setting` runs CONFIG GET, and is called only if `info` is not enough.
-pub(super) fn reason(
-    info: &str,
-    mut setting: impl FnMut(&str) -> Option<String>,
-) -> Option<String> {
-    if let Some(failure) = field(info, "redoubt_failure") {
-        return Some(format!("the node has failed ({failure})"));
-    }
-    let has_failed = |name: &str| field(info, name) == Some("err");
-    if has_failed("aof_last_write_status") && field(info, "aof_enabled") == Some("1") {
-        return Some("MISCONF, the append-only file cannot be written".to_owned());
-    }
-    if has_failed("rdb_last_bgsave_status")
-        && setting("stop-writes-on-bgsave-error").is_some_and(|stops| stops == "yes")
-        && setting("save").is_some_and(|rules| !rules.is_empty())
-    {
-        return Some("MISCONF, the last snapshot could not be saved".to_owned());
-    }
-    if let Some(good) = number(info, "min_slaves_good_slaves")
-        && let Some(Ok(required)) =
-            setting("min-replicas-to-write").map(|count| count.parse::<i64>())
-        && good < required
-    {
-        return Some(format!("NOREPLICAS, {good} in sync, min-replicas-to-write is {required}"));
-    }
-    let limit = number(info, "maxmemory").filter(|&limit| limit > 0)?;
-    let used = number(info, "used_memory")? - number(info, "mem_not_counted_for_evict")?;
-    let is_full = used > limit && field(info, "maxmemory_policy") == Some("noeviction");
-    is_full.then(|| "OOM, maxmemory is reached and the policy is noeviction".to_owned())
-}
-
 fn line(index: usize, reason: &str) -> String {
     format!("node-{index} rejects writes: {reason}")
 }
@@ -97,34 +65,6 @@ fn line(index: usize, reason: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_reason_starts_with_the_error_that_clients_get() {
-        let memory = "used_memory:90 mem_not_counted_for_evict:10";
-        for (info, save, expected) in [
-            ("min_slaves_good_slaves:1", "", Some("NOREPLICAS")),
-            ("min_slaves_good_slaves:2", "", None),
-            ("rdb_last_bgsave_status:err", "60 1", Some("MISCONF")),
-            ("rdb_last_bgsave_status:err", "", None),
-            ("aof_enabled:1 aof_last_write_status:err", "", Some("MISCONF")),
-            ("maxmemory:79 maxmemory_policy:noeviction", "", Some("OOM")),
-            ("maxmemory:85 maxmemory_policy:noeviction", "", None),
-            ("maxmemory:79 maxmemory_policy:allkeys-lru", "", None),
-            ("maxmemory:0 maxmemory_policy:noeviction", "", None),
-        ] {
-            let setting = |name: &str| match name {
-                "min-replicas-to-write" => Some("2".to_owned()),
-                "save" => Some(save.to_owned()),
-                _ => Some("yes".to_owned()),
-            };
-            let found = reason(&format!("{info} {memory} ").replace(' ', "\r\n"), setting);
-            assert_eq!(
-                found.as_deref().and_then(|text| text.split(',').next()),
-                expected,
-                "{info}"
-            );
-        }
-    }
 
     #[test]
     fn only_a_lasting_rejection_is_logged() {

@@ -45,7 +45,7 @@ pub(super) fn run(options: &Options) -> Result<(), String> {
     if !group::is_run(&dir) {
         return Err(format!("no `up` runs the group in {}; start it instead", dir.display()));
     }
-    let shared = options.conf.as_deref().map(Shared::read).transpose()?;
+    let shared = options.conf.as_deref().map(|path| Shared::read(path, &dir)).transpose()?;
     let found = Found::load(&dir)?;
     enter(&dir)?;
     check_unchanged(options, shared.as_ref(), &found, &dir)?;

@@ -48,20 +48,23 @@ pub(super) struct Shared {
     /// What the copy sets.
     names: Vec<&'static str>,
     left_out: Vec<&'static str>,
+    /// The ACL users that the copy defines, or that the previous copy defined.
+    users: Vec<String>,
 }
 
 impl Shared {
-    /// Reads the file that the user named, and what it includes.
+    /// Reads the file that the user named, and what it includes, for the group in `dir`.
     ///
     /// # Errors
     /// One line that says where the mistake is.
-    pub(super) fn read(path: &Path) -> Result<Shared, String> {
+    pub(super) fn read(path: &Path, dir: &Path) -> Result<Shared, String> {
         let loaded = load(path)?;
         let mut shared = Shared {
             settings: loaded.settings,
             text: HEAD.to_owned(),
             names: Vec::new(),
             left_out: Vec::new(),
+            users: Vec::new(),
         };
         for words in &loaded.directives {
             let name = words.first().map(Vec::as_slice).unwrap_or_default();
@@ -80,6 +83,10 @@ impl Shared {
                 }
             }
         }
+        // A new group has no previous copy.
+        let previous = std::fs::read_to_string(dir.join(NAME)).unwrap_or_default();
+        let lines = shared.text.lines().chain(previous.lines());
+        shared.users = lines.filter_map(user_name).map(str::to_owned).collect();
         Ok(shared)
     }
 
@@ -90,6 +97,9 @@ impl Shared {
 
     /// Whether it sets what this line of another file sets.
     pub(super) fn says(&self, line: &str) -> bool {
+        if let Some(name) = user_name(line) {
+            return self.users.iter().any(|user| user == name);
+        }
         let name = line.split_whitespace().next().unwrap_or_default();
         conf::table::row(name.as_bytes()).is_some_and(|row| self.names.contains(&row.name))
     }
@@ -102,6 +112,12 @@ impl Shared {
         (!names.is_empty())
             .then(|| format!("{}: `up` itself sets {names}; not taken over", path.display()))
     }
+}
+
+/// The name in a `user` line.
+fn user_name(line: &str) -> Option<&str> {
+    let mut words = line.split_whitespace();
+    words.next().filter(|first| first.eq_ignore_ascii_case("user")).and(words.next())
 }
 
 /// Writes the copy into the group's folder; without `shared` an empty one, if there is none yet.

@@ -638,7 +638,7 @@ fn nodes_that_deny_access_stop_up_until_a_user_is_given() {
         assert!(last.contains(error) && last.contains("pass --user and --password"), "{output}");
     }
     fs::write(up.dir.path().join("users.conf"), format!("user default off\n{admin}")).unwrap();
-    // The second start uses the stored options.
+    // The second start uses the stored options, and files that now define the users twice.
     for options in [&["--conf", "users.conf", "--user", "admin", "--password", "s3cret"][..], &[]] {
         up.start_again(options);
         let mut client = Client::new(TcpStream::connect((up.host, up.port)).unwrap());
@@ -646,8 +646,13 @@ fn nodes_that_deny_access_stop_up_until_a_user_is_given() {
         assert!(client.call(&["auth", "admin", "s3cret"]).is_status("OK"));
         assert!(client.call(&["set", "k", "v"]).is_status("OK"));
         assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+        assert!(client.call(&["config", "rewrite"]).is_status("OK"));
         up.stop();
     }
+    // A user that is removed from the file does not survive in a rewritten one.
+    fs::write(up.dir.path().join("users.conf"), "user root on >new ~* &* +@all\n").unwrap();
+    up.start_again(&["--conf", "users.conf", "--user", "root", "--password", "new"]);
+    assert!(up.ask(0, &["auth", "admin", "s3cret"]).is_error());
 }
 
 #[test]
