@@ -31,8 +31,8 @@ Options:
   --name NAME            the group's name, as sentinel clients ask for it (mymaster)
   --down-after MS        milliseconds without an answer after which a node is taken to be down (1000)
   --failover-timeout MS  milliseconds that a failover may take (10000)
-  --cluster              run a Redis Cluster instead, in redoubt-cluster on ports from 7000; --nodes,
-                         --name, --sentinel-port and --failover-timeout do not apply
+  --cluster              run a Redis Cluster instead, in redoubt-cluster on ports from 7000; cannot be
+                         used with --nodes, --name, --sentinel-port or --failover-timeout
   --shards SHARDS        how many primaries share its keys (3)
   --replicas REPLICAS    how many replicas each of them has (1)
   --no-restart           do not restart a node that dies
