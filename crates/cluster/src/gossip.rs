@@ -199,7 +199,7 @@ impl Cluster {
         self.meet_again(now);
     }
 
-    /// A node that this one was told to meet, and that does not call back, has not heard of it: it is asked again. So is one
+    /// A node that does not call back after a handshake has not heard of it: it is asked again. So is one
     /// that has called back, and given up before it had an answer: then its connection ends within the time for that.
     fn meet_again(&mut self, now: Millis) {
         let patience = self.patience();

@@ -186,7 +186,7 @@ impl Cluster {
         node.role = header.primary.map_or(Role::Primary, |id| Role::Replica(Some(id)));
         node.epoch = if node.is_primary() { header.epoch } else { 0 };
         (node.answered, node.heard) = (Some(now), Some(now));
-        node.met = stranger.is_to_meet.then_some(now);
+        (node.met, node.awaits_first_ping) = (Some(now), !stranger.is_to_meet);
         node.knows_moves = header.marks.has(Marks::MOVES);
         node.outbound = Some(link);
         if let Some(link) = self.links.get_mut(&link) {
@@ -242,6 +242,10 @@ impl Cluster {
                 self.note_answer(now, id);
             }
         } else {
+            let peer = self.peers.get_mut(&id).filter(|_| kind == Greeting::Ping);
+            if let Some(peer) = peer.filter(|peer| peer.awaits_first_ping) {
+                (peer.met, peer.awaits_first_ping) = (None, false);
+            }
             self.learn_own_address(link, kind);
             self.update_address(link, id, header);
             self.greet(now, link, Greeting::Pong);

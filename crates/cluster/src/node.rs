@@ -77,8 +77,10 @@ pub struct Node {
     pub heard: Option<Millis>,
     /// Since when it has slots, and no replica that works.
     pub orphaned: Option<Millis>,
-    /// When this node was told to meet it, or has asked it again, until it has surely taken this node in.
+    /// When the handshake with it ended or MEET was last repeated, until it has certainly added this node.
     pub met: Option<Millis>,
+    /// It sent the MEET, and has sent no ping since. It may have abandoned the handshake before the reply arrived.
+    pub awaits_first_ping: bool,
     /// When this node has voted for one of its replicas last.
     pub voted: Option<Millis>,
     /// Which primaries say that it does not answer, and when they said so last.
@@ -116,6 +118,7 @@ impl Node {
             heard: None,
             orphaned: None,
             met: None,
+            awaits_first_ping: false,
             voted: None,
             reports: BTreeMap::new(),
             outbound: None,

@@ -434,6 +434,17 @@ fn a_node_that_gave_up_calling_back_is_met_again() {
 }
 
 #[test]
+fn a_node_that_abandoned_its_own_meet_is_met_in_return() {
+    let mut net = Net::new(2);
+    net.ok(1, "meet 127.0.0.1 7000");
+    // The MEET arrives, and its sender times out before it reads the reply.
+    net.wait(100, |net| !net.machine(0).strangers.is_empty());
+    let name = *net.machine(1).strangers.keys().next().unwrap();
+    net.machine(1).forget_stranger(name);
+    net.wait(5_000, |net| (0..2).all(|host| net.machine(host).peers.len() == 1));
+}
+
+#[test]
 fn a_forgotten_node_stays_out_for_a_minute() {
     let mut net = Net::cluster(3, 1);
     let id = net.id(3);
