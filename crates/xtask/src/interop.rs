@@ -7,6 +7,7 @@
 mod benchmark;
 mod client;
 mod cluster;
+mod cluster_migration;
 mod clustered;
 mod compare;
 mod doctor;
@@ -88,6 +89,7 @@ const WITH_EACH_PEER: &[(&str, Play)] = &[
     ("use-of-keys-comes-from-stock", usage::from_stock),
     ("stock-and-redoubt-in-one-cluster", clustered::mixed),
     ("stock-and-redoubt-in-one-cluster-over-tls", clustered::mixed_over_tls),
+    ("cluster-moves-to-redoubt-and-back", cluster_migration::there_and_back),
     ("keys-migrate-to-stock", migrate::to_stock),
     ("keys-migrate-from-stock", migrate::from_stock),
 ];

@@ -56,9 +56,16 @@ pub fn start(
         node.ask(&["CLUSTER", "SET-CONFIG-EPOCH", &format!("{place}")])?;
     }
     let (port, bus) = (if is_encrypted { tls } else { first }.to_string(), bus.to_string());
-    for node in &nodes[1..] {
-        node.ask(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus])?;
-    }
+    // A node abandons a handshake after the node timeout, which a busy host can exceed. MEET has no effect during one.
+    let id = nodes[0].ask(&["CLUSTER", "MYID"])?;
+    let mut waiting: Vec<&Node> = nodes[1..].iter().collect();
+    wait::until("completed handshakes", LIMIT_MS, || {
+        waiting.retain(|node| !node.ask(&["CLUSTER", "NODES"]).is_ok_and(|all| all.contains(&id)));
+        for node in &waiting {
+            node.ask(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus]).ok()?;
+        }
+        waiting.is_empty().then_some(())
+    })?;
     serve_everything(&nodes)?;
     for (at, replica) in nodes[SHARDS..].iter().enumerate() {
         let primary = nodes[at].ask(&["CLUSTER", "MYID"])?;
