@@ -21,20 +21,6 @@ use base::{Millis, NodeId};
 /// marks the slot as migrating. Redis 7.0 does not broadcast it at all.
 const BROADCAST_DELAY: Millis = Millis(500);
 
-/// The state of repairs at this node.
-#[derive(Debug, Default)]
-pub(crate) struct Repair {
-    /// Slots that other primaries have taken and whose keys have not been counted yet.
-    stranded: SlotSet,
-    /// Slots that DELSLOTS removed from this node while they had keys. An importing node that sees the gap before ADDSLOTS
-    /// takes the slot.
-    unassigned: SlotSet,
-    /// When `unassigned` is cleared.
-    unassigned_until: Millis,
-    /// When the epoch from BUMPEPOCH is broadcast.
-    broadcast_at: Option<Millis>,
-}
-
 impl Cluster {
     /// Records that DELSLOTS removes `slots` from this node, which has keys in them.
     pub(crate) fn note_unassigned(&mut self, now: Millis, slots: &SlotSet) {

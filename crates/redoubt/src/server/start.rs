@@ -73,11 +73,7 @@ fn start(ready: &Ready) -> Result<Running, String> {
     let settings = &ready.settings;
     let tls = encrypt(settings)?;
     // Held from here on; nobody can connect before it is clear that this node may serve.
-    let listeners =
-        net::Listeners::bind(settings).map_err(|error| not_listening(settings, &error))?;
-    if listeners.is_empty() {
-        return Err("Configured to not listen anywhere, exiting.".to_owned());
-    }
+    let listeners = bind(settings)?;
     let (claims, identity) = take_folder(settings)?;
     let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
     let pid_file = write_pid_file(settings);
@@ -141,6 +137,16 @@ fn start(ready: &Ready) -> Result<Running, String> {
     running.threads.extend(run_loops(&node, late, &sender)?);
     tracing::info!("Ready to accept connections");
     Ok(running)
+}
+
+/// Binds the client sockets, without listening on them yet.
+fn bind(settings: &Settings) -> Result<net::Listeners, String> {
+    let listeners =
+        net::Listeners::bind(settings).map_err(|error| not_listening(settings, &error))?;
+    if listeners.is_empty() {
+        return Err("Configured to not listen anywhere, exiting.".to_owned());
+    }
+    Ok(listeners)
 }
 
 /// The node, which has its users and says that it loads.
