@@ -103,6 +103,7 @@ choices! {
         OnEmptyDb = "on-empty-db",
         Swapdb = "swapdb",
         FlushBeforeLoad = "flush-before-load",
+        Flushdb = "flushdb",
     }
     /// Whether TLS clients need a certificate.
     TlsAuthClients { No = "no", Yes = "yes", Optional = "optional" }
@@ -129,7 +130,7 @@ choices! {
     /// The field of a client's certificate that names its user.
     TlsClientUser { Cn = "CN", Uri = "URI", Off = "off" }
     /// The form of log lines.
-    LogFormat { Legacy = "legacy", Logfmt = "logfmt" }
+    LogFormat { Legacy = "legacy", Logfmt = "logfmt", Json = "json" }
     /// The form of the time in log lines.
     LogTimestampFormat { Legacy = "legacy", Iso8601 = "iso8601", Milliseconds = "milliseconds" }
 }

@@ -3,6 +3,7 @@
 //! Loading, CONFIG SET and REWRITE all go through [`Plain`], so that each kind of value has one
 //! parser and one notation.
 
+pub(crate) mod newer;
 pub mod parse;
 pub mod show;
 
@@ -134,7 +135,9 @@ pub enum ValueError {
     #[error("Invalid master port")]
     PrimaryPort,
     /// It is to close what this server would leave open.
-    #[error("not built yet ({0}): what it protects would stay open")]
+    #[error(
+        "not built yet ({0}): the setting protects data or access, so it cannot be ignored; remove it to continue without that protection"
+    )]
     Unprotected(Part),
     /// Any other rule, in stock's words.
     #[error("{0}")]

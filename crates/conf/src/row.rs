@@ -25,6 +25,8 @@ pub struct Row {
     pub foreign: &'static [&'static str],
     /// Type, default and bounds.
     pub kind: Kind,
+    /// Translates or refuses values that only newer servers have, before the value is parsed.
+    pub translation: Option<WordsCanon>,
     /// What CONFIG SET may do.
     pub mutability: Mutability,
     /// What is done when CONFIG SET has changed it.
@@ -153,7 +155,6 @@ pub enum Part {
     Http,
     Idempotence,
     ImportMode,
-    LogFormats,
     Modules,
     Rdma,
     Repair,
@@ -179,8 +180,7 @@ impl Part {
             Part::Http => "the HTTP interface",
             Part::Idempotence => "streams that take a message once",
             Part::ImportMode => "an import during which nothing expires",
-            Part::LogFormats => "other log formats",
-            Part::Modules => "modules",
+            Part::Modules => "modules: their data is retained, but their commands are unknown",
             Part::Rdma => "connections over RDMA",
             Part::Repair => "repairs at a start; see redoubt check-aof --fix",
             Part::ScanOrder => "an order of SCAN that servers share",
@@ -207,6 +207,7 @@ impl Row {
             aliases: &[],
             foreign: &[],
             kind,
+            translation: None,
             mutability: Mutability::Mutable,
             actions: &[],
             waits_for_data: false,
@@ -261,6 +262,11 @@ impl Row {
         if let Kind::Text { default, .. } = self.kind {
             self.kind = Kind::Text { default, canon: new };
         }
+        self
+    }
+
+    pub(crate) const fn translated(mut self, translation: WordsCanon) -> Row {
+        self.translation = Some(translation);
         self
     }
 

@@ -53,7 +53,7 @@ use crate::choice::{
     PropagationErrorBehavior, ProtectedAction, RdbFormat, RdbVersionCheck, SanitizeDumpPayload,
     Supervised, SyslogFacility, TlsAuthClients, TlsClientUser, Word,
 };
-use crate::plain::parse;
+use crate::plain::{newer, parse};
 use crate::row::{Kind, Part, Row, Unit};
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -6,10 +6,16 @@ use base::lock::{Mutex, Rank};
 use spec::Secrets;
 use std::collections::VecDeque;
 
-/// Words kept of one command; the last then says how many were left out.
-const WORDS_MAX: usize = 32;
-/// Bytes kept of one word; the rest is counted in its place.
-const WORD_BYTES_MAX: usize = 128;
+/// Limits of a log and of its entries.
+#[derive(Clone, Copy, Debug)]
+pub struct LogLimits {
+    /// Entries in the log.
+    pub entries: usize,
+    /// Arguments of one command; the last one is replaced by the number of omitted arguments.
+    pub arguments: usize,
+    /// Bytes of one argument; the rest is replaced by its length.
+    pub argument_bytes: usize,
+}
 
 /// What a command is remembered for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,10 +73,10 @@ impl Default for CommandLog {
 }
 
 impl CommandLog {
-    /// Adds a command, keeping at most `len_max`.
+    /// Adds a command, truncated to `limits`.
     pub fn add(
         &self,
-        len_max: usize,
+        limits: LogLimits,
         amount: u64,
         request: Request<'_>,
         address: &str,
@@ -81,13 +87,13 @@ impl CommandLog {
             id: log.next_id,
             time_s: base::clock::unix_us() / 1_000_000,
             amount,
-            request: shortened(request),
+            request: shortened(request, limits),
             address: address.to_owned(),
             name,
         };
         log.next_id += 1;
         log.entries.push_front(entry);
-        log.entries.truncate(len_max);
+        log.entries.truncate(limits.entries);
     }
 
     /// The newest `count` entries.
@@ -132,20 +138,21 @@ pub(crate) fn redacted(secrets: &Secrets, request: Request<'_>) -> Option<OwnedR
     })
 }
 
-fn shortened(request: Request<'_>) -> OwnedRequest {
+fn shortened(request: Request<'_>, limits: LogLimits) -> OwnedRequest {
     let len = request.len();
-    let kept = if len > WORDS_MAX { WORDS_MAX - 1 } else { len };
-    let mut words: Vec<Vec<u8>> = (0..kept).map(|at| shortened_word(request.word(at))).collect();
-    if len > WORDS_MAX {
+    let kept = if len > limits.arguments { limits.arguments - 1 } else { len };
+    let word = |at| shortened_word(request.word(at), limits.argument_bytes);
+    let mut words: Vec<Vec<u8>> = (0..kept).map(word).collect();
+    if kept < len {
         words.push(format!("... ({} more arguments)", len - kept).into_bytes());
     }
     OwnedRequest::from_words(words.iter().map(Vec::as_slice))
 }
 
-fn shortened_word(word: &[u8]) -> Vec<u8> {
-    match word.get(..WORD_BYTES_MAX) {
-        Some(head) if word.len() > WORD_BYTES_MAX => {
-            let rest = word.len() - WORD_BYTES_MAX;
+fn shortened_word(word: &[u8], bytes_max: usize) -> Vec<u8> {
+    match word.get(..bytes_max) {
+        Some(head) if word.len() > bytes_max => {
+            let rest = word.len() - bytes_max;
             [head, format!("... ({rest} more bytes)").as_bytes()].concat()
         }
         _ => word.to_vec(),
@@ -181,7 +188,8 @@ mod tests {
     fn long_commands_are_shortened() {
         let words: Vec<Vec<u8>> = (0..40).map(|_| vec![b'x'; 130]).collect();
         let owned = OwnedRequest::from_words(words.iter().map(Vec::as_slice));
-        let short = shortened(owned.request());
+        let limits = LogLimits { entries: 1, arguments: 32, argument_bytes: 128 };
+        let short = shortened(owned.request(), limits);
         let request = short.request();
         assert_eq!(request.len(), 32);
         assert!(request.word(0).ends_with(b"x... (2 more bytes)"));

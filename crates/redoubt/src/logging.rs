@@ -4,9 +4,16 @@
 //!
 //! ROLE is M (primary), S (replica), X (sentinel); LEVEL is `.` debug, `-` verbose, `*` notice, `#`
 //! warning. The file is opened anew for each line, so that it can be rotated under the server.
+//!
+//! `log-format` selects one of two structured formats instead, with the fields of Valkey 9.1:
+//!
+//! ```text
+//! pid=7 role=primary timestamp="26 Dec 2026 23:14:50.354" level=notice message="Server initialized"
+//! {"pid":7,"role":"primary","timestamp":"26 Dec 2026 23:14:50.354","level":"notice","message":"..."}
+//! ```
 
 use crate::syslog;
-use conf::{LogLevel, Settings};
+use conf::{LogFormat, LogLevel, LogTimestampFormat, Settings};
 use std::fmt::{self, Write as _};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -124,19 +131,56 @@ impl Visit for Message {
     }
 }
 
-fn write_line(settings: &Settings, level: Level, message: &str) {
-    let mark = match level {
-        Level::ERROR | Level::WARN => '#',
-        Level::INFO => '*',
-        Level::DEBUG => '-',
-        Level::TRACE => '.',
+fn timestamp(format: LogTimestampFormat) -> String {
+    let now = chrono::Local::now();
+    match format {
+        LogTimestampFormat::Legacy => now.format("%d %b %Y %H:%M:%S%.3f").to_string(),
+        LogTimestampFormat::Iso8601 => now.format("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string(),
+        LogTimestampFormat::Milliseconds => now.timestamp_millis().to_string(),
+    }
+}
+
+fn format_line(
+    format: LogFormat,
+    (pid, role): (u32, u8),
+    timestamp: &str,
+    level: Level,
+    message: &str,
+) -> String {
+    let (mark, level) = match level {
+        Level::ERROR | Level::WARN => ('#', "warning"),
+        Level::INFO => ('*', "notice"),
+        Level::DEBUG => ('-', "verbose"),
+        Level::TRACE => ('.', "debug"),
     };
-    let line = format!(
-        "{}:{} {} {mark} {message}\n",
-        std::process::id(),
-        char::from(ROLE.load(Ordering::Relaxed)),
-        chrono::Local::now().format("%d %b %Y %H:%M:%S%.3f"),
-    );
+    let role_name = match role {
+        b'S' => "replica",
+        b'X' => "sentinel",
+        _ => "primary",
+    };
+    match format {
+        LogFormat::Legacy => format!("{pid}:{} {timestamp} {mark} {message}\n", char::from(role)),
+        LogFormat::Logfmt => {
+            let message = message.replace('"', "'").replace(['\r', '\n'], " ");
+            format!(
+                "pid={pid} role={role_name} timestamp=\"{timestamp}\" level={level} \
+                 message=\"{message}\"\n"
+            )
+        }
+        LogFormat::Json => {
+            let message = serde_json::Value::from(message);
+            format!(
+                "{{\"pid\":{pid},\"role\":\"{role_name}\",\"timestamp\":\"{timestamp}\",\
+                 \"level\":\"{level}\",\"message\":{message}}}\n"
+            )
+        }
+    }
+}
+
+fn write_line(settings: &Settings, level: Level, message: &str) {
+    let process = (std::process::id(), ROLE.load(Ordering::Relaxed));
+    let timestamp = timestamp(settings.log_timestamp_format.get());
+    let line = format_line(settings.log_format.get(), process, &timestamp, level, message);
     let path = settings.logfile.get();
     let result = if path.is_empty() {
         io::stdout().write_all(line.as_bytes())
@@ -147,5 +191,23 @@ fn write_line(settings: &Settings, level: Level, message: &str) {
     let _ = result;
     if settings.syslog_enabled.get() {
         syslog::write(settings, level, message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected lines are those of Valkey 9.1 for the same message.
+    #[test]
+    fn structured_lines_match_valkey() {
+        let message = "a \"q\" \\ \n\t\u{1}é z";
+        let line =
+            |format, role| format_line(format, (7, role), "1798326890298", Level::WARN, message);
+        let json = r#"{"pid":7,"role":"replica","timestamp":"1798326890298","level":"warning","message":"a \"q\" \\ \n\t\u0001é z"}"#;
+        assert_eq!(line(LogFormat::Json, b'S'), format!("{json}\n"));
+        let logfmt = "pid=7 role=primary timestamp=\"1798326890298\" level=warning \
+                      message=\"a 'q' \\  \t\u{1}é z\"\n";
+        assert_eq!(line(LogFormat::Logfmt, b'M'), logfmt);
     }
 }

@@ -56,6 +56,12 @@ pub enum LineError {
     /// Nobody knows the directive, or it takes other arguments.
     #[error("Bad directive or wrong number of arguments")]
     Directive,
+    /// A setting of this module.
+    #[error(
+        "Cannot apply a setting of the module '{0}': Redoubt does not load modules. Remove the line if \
+         the server can run without the module"
+    )]
+    Module(String),
     /// The value.
     #[error(transparent)]
     Value(#[from] ValueError),

@@ -77,6 +77,14 @@ pub(crate) fn words_of_line(row: &Row, arguments: &[Vec<u8>]) -> Vec<Vec<u8>> {
     }
 }
 
+/// The error for an unknown directive. Module settings have the form `module.name`.
+fn unknown(directive: &str) -> LineError {
+    match directive.split_once('.') {
+        Some((module, _)) if !module.is_empty() => LineError::Module(module.to_owned()),
+        _ => LineError::Directive,
+    }
+}
+
 impl Reader {
     fn new(lenient: bool) -> Reader {
         let loaded = Loaded {
@@ -193,7 +201,7 @@ impl Reader {
                 self.not_built("loadmodule", Part::Modules, line_number);
             }
             (name, _) => {
-                let (directive, advice) = retired::advice(name).ok_or(LineError::Directive)?;
+                let (directive, advice) = retired::advice(name).ok_or_else(|| unknown(name))?;
                 self.loaded.warnings.push(Warning::Retired { directive, advice, line_number });
             }
         }

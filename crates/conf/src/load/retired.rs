@@ -5,7 +5,7 @@
 /// The advice for a directive that is known to be wrong, with its name.
 pub fn advice(directive: &str) -> Option<(&'static str, &'static str)> {
     let is_that =
-        |name: &str| name == directive || name.ends_with('-') && directive.starts_with(name);
+        |name: &str| name == directive || name.ends_with(['-', '.']) && directive.starts_with(name);
     RETIRED.iter().find(|(name, _)| is_that(name)).copied()
 }
 
@@ -38,6 +38,10 @@ const RETIRED: &[(&str, &str)] = &[
     ("ts-", "it belongs to a module; see 'loadmodule'"),
     ("bf-", "it belongs to a module; see 'loadmodule'"),
     ("cf-", "it belongs to a module; see 'loadmodule'"),
+    // Valkey's data type modules. Settings of other modules are refused, because a module can control access.
+    ("search.", "it belongs to a module; see 'loadmodule'"),
+    ("json.", "it belongs to a module; see 'loadmodule'"),
+    ("bf.", "it belongs to a module; see 'loadmodule'"),
 ];
 
 #[cfg(test)]

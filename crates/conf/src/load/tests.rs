@@ -53,7 +53,8 @@ fn reasons_have_the_texts_of_stock() {
         ("user", "Bad directive or wrong number of arguments"),
         (
             "unixsocketgroup redis",
-            "not built yet (this option of sockets): what it protects would stay open",
+            "not built yet (this option of sockets): the setting protects data or access, so it cannot be \
+             ignored; remove it to continue without that protection",
         ),
         ("require-pass secret", "Bad directive or wrong number of arguments"),
         ("loadmodule", "Bad directive or wrong number of arguments"),
@@ -269,7 +270,7 @@ fn files_of_newer_versions_load() {
              cluster-manual-failover-timeout 9\ncluster-slot-migration-log-max-len 9\n\
              cluster-databases 16\ncluster-config-save-behavior best-effort\n\
              cluster-announce-client-tls-port 6380",
-            "import-mode yes\nhash-seed abc\nmptcp yes\nrdma-bind 127.0.0.1",
+            "hash-seed abc\nmptcp yes\nrdma-bind 127.0.0.1",
         ),
         (
             "Redis 8",
@@ -283,6 +284,55 @@ fn files_of_newer_versions_load() {
         assert_eq!(load(silent).unwrap().warnings, [], "{version}");
         let found = load(warned).unwrap().warnings.len();
         assert_eq!(found, warned.lines().count(), "{version}");
+    }
+}
+
+/// Names and values are those that Redis 8.8 and Valkey 9.1 accept.
+#[test]
+fn newer_directives_and_values_are_accepted() {
+    for (line, shown) in [
+        ("slowlog-entry-max-argc 8", "8"),
+        ("slowlog-entry-max-string-len 1000", "1000"),
+        ("key-memory-histograms yes", "yes"),
+        ("array-slice-size 256", "256"),
+        ("array-sparse-kmin 0", "0"),
+        ("array-sparse-kmax 256", "256"),
+        ("vset-force-single-threaded-execution yes", "yes"),
+        ("lazyexpire-nested-arbitrary-keys no", "no"),
+        ("cluster-slot-migration-max-archived-tasks 1", "1"),
+        ("io-threads-always-active yes", "yes"),
+        ("repl-diskless-load flushdb", "flushdb"),
+        ("log-format json", "json"),
+        ("cluster-slot-stats-enabled cpu net", "yes"),
+        ("cluster-slot-stats-enabled \"NET mem\"", "yes"),
+        ("cluster-slot-stats-enabled no", "no"),
+        ("notify-keyspace-events Eag", "gE"),
+    ] {
+        let loaded = load(line).unwrap();
+        let (name, _) = line.split_once(' ').unwrap();
+        assert_eq!(loaded.settings.get(&[name]), [(name, shown.as_bytes().to_vec())]);
+        assert_eq!(loaded.warnings, [], "{line}");
+    }
+    for line in ["bf.bloom-capacity 9", "json.max-document-size 1", "search.reader-threads 2"] {
+        assert_eq!(load(line).unwrap().warnings.len(), 1, "{line}");
+    }
+}
+
+#[test]
+fn newer_values_that_cannot_be_honored_are_refused_with_a_reason() {
+    for (line, expected) in [
+        ("maxmemory-policy allkeys-lrm", "the closest policies are allkeys-lru"),
+        ("maxmemory-policy VOLATILE-LRM", "the closest policies are allkeys-lru"),
+        ("shutdown-on-sigterm save safe", "run CLUSTER FAILOVER"),
+        ("shutdown-on-sigint failover", "run CLUSTER FAILOVER"),
+        ("notify-keyspace-events KEo", "of Redis 8 are not supported"),
+        ("notify-keyspace-events hS", "of Redis 8 are not supported"),
+        ("import-mode yes", "protects data or access"),
+        ("socket-mark-id 7", "protects data or access"),
+        ("ldap.servers ldap://localhost", "the module 'ldap'"),
+        ("cluster-slot-stats-enabled disk", "argument must be 'yes' or 'no'"),
+    ] {
+        assert!(reason(line).contains(expected), "{line}: {}", reason(line));
     }
 }
 

@@ -19,7 +19,8 @@ pub const BIND_ADDRESSES_MAX: usize = 16;
 /// # Errors
 /// The [`ValueError`] whose text stock gives.
 pub fn value(row: &Row, words: &[Vec<u8>], before: &Plain) -> Result<Plain, ValueError> {
-    let value = value_of_kind(&row.kind, words, before)?;
+    let translated = row.translation.map(|translate| translate(words)).transpose()?;
+    let value = value_of_kind(&row.kind, translated.as_deref().unwrap_or(words), before)?;
     match row.status {
         Status::Refused(part) if !value.is_off(&row.kind) => Err(ValueError::Unprotected(part)),
         _ => Ok(value),
@@ -364,6 +365,7 @@ const EVENTS_OF_ALL: &[u8] = b"g$lshzxetd";
 const EVENTS_BESIDE: &[u8] = b"nKEm";
 
 pub(crate) fn keyspace_events(word: &[u8]) -> Result<Vec<u8>, ValueError> {
+    let word = &*super::newer::event_classes(word)?;
     let known =
         |byte: &u8| *byte == b'A' || EVENTS_OF_ALL.contains(byte) || EVENTS_BESIDE.contains(byte);
     if !word.iter().all(known) {

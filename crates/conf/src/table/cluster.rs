@@ -77,6 +77,6 @@ macro_rules! cluster_settings {
         );
         /// Counts the use of each slot.
         cluster_slot_stats_enabled: Flag =
-            Row::flag("cluster-slot-stats-enabled", false);
+            Row::flag("cluster-slot-stats-enabled", false).translated(newer::slot_statistics);
     } } };
 }

@@ -9,6 +9,11 @@ macro_rules! latency_settings {
         /// How many slow commands are remembered.
         slowlog_max_len: Number = Row::number("slowlog-max-len", 128, 0, LONG)
             .foreign(&["commandlog-slow-execution-max-len"]);
+        /// Maximum number of arguments stored in an entry of the slow log or a command log.
+        slowlog_entry_max_argc: Number = Row::number("slowlog-entry-max-argc", 32, 2, INT).hidden();
+        /// Maximum number of bytes stored of each argument in such an entry.
+        slowlog_entry_max_string_len: Number =
+            Row::number("slowlog-entry-max-string-len", 128, 1, LONG).hidden();
         /// Commands of as many bytes or more are recorded; -1 none.
         commandlog_request_larger_than: Number =
             Row::number("commandlog-request-larger-than", 1 << 20, -1, LONG);

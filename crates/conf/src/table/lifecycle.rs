@@ -26,9 +26,11 @@ macro_rules! lifecycle_settings {
         shutdown_timeout: Number =
             Row::number("shutdown-timeout", 10, 0, INT).unit(Unit::Seconds);
         /// What SIGINT does.
-        shutdown_on_sigint: Shutdown = Row::new("shutdown-on-sigint", Kind::Shutdown);
+        shutdown_on_sigint: Shutdown =
+            Row::new("shutdown-on-sigint", Kind::Shutdown).translated(newer::shutdown_options);
         /// What SIGTERM does.
-        shutdown_on_sigterm: Shutdown = Row::new("shutdown-on-sigterm", Kind::Shutdown);
+        shutdown_on_sigterm: Shutdown =
+            Row::new("shutdown-on-sigterm", Kind::Shutdown).translated(newer::shutdown_options);
         /// How the kernel's choice of a process to kill is steered.
         oom_score_adj: Choice<OomScoreAdj> =
             Row::choice("oom-score-adj", OomScoreAdj::WORDS, OomScoreAdj::No.at())

@@ -15,20 +15,19 @@ macro_rules! logging_settings {
         syslog_facility: Choice<SyslogFacility> = Row::choice(
             "syslog-facility", SyslogFacility::WORDS, SyslogFacility::Local0.at(),
         ).immutable();
-        /// The form of log lines.
+        /// Format of log lines: that of Redis, `key=value` pairs, or one JSON object per line.
         log_format: Choice<LogFormat> =
-            Row::choice("log-format", LogFormat::WORDS, LogFormat::Legacy.at())
-            .hidden().not_built(Part::LogFormats);
-        /// The form of the time in log lines.
+            Row::choice("log-format", LogFormat::WORDS, LogFormat::Legacy.at()).hidden();
+        /// Format of the timestamp in log lines.
         log_timestamp_format: Choice<LogTimestampFormat> = Row::choice(
             "log-timestamp-format", LogTimestampFormat::WORDS, LogTimestampFormat::Legacy.at(),
-        ).hidden().not_built(Part::LogFormats);
+        ).hidden();
         /// Reports a crash in the log. A panic is always logged, and a signal never, so that this changes nothing.
         crash_log_enabled: Flag = Row::flag("crash-log-enabled", true);
         /// Checks memory after a crash.
         crash_memcheck_enabled: Flag =
             Row::flag("crash-memcheck-enabled", true).not_built(Part::CrashReport);
-        /// Keeps keys and values out of the log. Ours always names a key that is damaged, and no values, so that this changes nothing.
-        hide_user_data_from_log: Flag = Row::flag("hide-user-data-from-log", true);
+        /// Redacts key names in log lines about damaged values. Values are never logged.
+        hide_user_data_from_log: Flag = Row::flag("hide-user-data-from-log", false);
     } } };
 }

@@ -7,7 +7,7 @@ macro_rules! memory_settings {
         /// What happens when memory runs out.
         maxmemory_policy: Choice<MaxmemoryPolicy> = Row::choice(
             "maxmemory-policy", MaxmemoryPolicy::WORDS, MaxmemoryPolicy::Noeviction.at(),
-        );
+        ).translated(newer::eviction_policy);
         /// How many keys are sampled for each eviction.
         maxmemory_samples: Number = Row::number("maxmemory-samples", 5, 1, INT);
         /// How hard eviction tries before it lets a write pass.

@@ -31,7 +31,7 @@ macro_rules! network_settings {
         metrics_port: Number = Row::number("metrics-port", 0, 0, 65535).immutable().hidden();
         /// The mark (`SO_MARK`) of listening sockets; 0 sets none.
         socket_mark_id: Number =
-            Row::number("socket-mark-id", 0, 0, UINT).immutable().not_built(Part::Sockets);
+            Row::number("socket-mark-id", 0, 0, UINT).immutable().refused(Part::Sockets);
         /// How many connections one turn of a loop accepts. Ours has a limit of its own, so that this changes nothing.
         max_new_connections_per_cycle: Number =
             Row::number("max-new-connections-per-cycle", 10, 1, 1000);

@@ -35,5 +35,22 @@ macro_rules! redis8_settings {
         cluster_slot_migration_sync_buffer_drain_timeout: Number =
             Row::number("cluster-slot-migration-sync-buffer-drain-timeout", 60_000, 0, LONG)
             .unit(Unit::Millis).hidden();
+        /// Number of finished slot migrations that Redis lists. Redoubt uses `cluster-slot-migration-log-max-len`, so this changes nothing.
+        cluster_slot_migration_max_archived_tasks: Number =
+            Row::number("cluster-slot-migration-max-archived-tasks", 32, 1, INT).hidden();
+        /// Tracks memory histograms by key type. Redoubt reports none, so this changes nothing.
+        key_memory_histograms: Flag = Row::flag("key-memory-histograms", false).hidden();
+        /// Lets SCAN and RANDOMKEY in a transaction or script delete expired keys. Expired keys are never returned, so this changes nothing.
+        lazyexpire_nested_arbitrary_keys: Flag =
+            Row::flag("lazyexpire-nested-arbitrary-keys", true).hidden();
+        /// Number of elements in a slice of an array. Arrays are opaque values, so this changes nothing.
+        array_slice_size: Number = Row::number("array-slice-size", 4096, 256, 65536).hidden();
+        /// Element count at which a dense array slice becomes sparse. Arrays are opaque values, so this changes nothing.
+        array_sparse_kmin: Number = Row::number("array-sparse-kmin", 5, 0, 256).hidden();
+        /// Element count at which a sparse array slice becomes dense. Arrays are opaque values, so this changes nothing.
+        array_sparse_kmax: Number = Row::number("array-sparse-kmax", 10, 0, 256).hidden();
+        /// Runs vector set commands on the main thread. Vector sets are opaque values, so this changes nothing.
+        vset_force_single_threaded_execution: Flag =
+            Row::flag("vset-force-single-threaded-execution", false).hidden();
     } } };
 }

@@ -8,13 +8,15 @@ macro_rules! valkey_settings {
             "rdb-version-check", RdbVersionCheck::WORDS, RdbVersionCheck::Strict.at(),
         ).hidden();
         /// Expires and evicts nothing while another program writes data that it imports.
-        import_mode: Flag = Row::flag("import-mode", false).hidden().not_built(Part::ImportMode);
+        import_mode: Flag = Row::flag("import-mode", false).hidden().refused(Part::ImportMode);
         /// From what the hash of keys is drawn, so that servers with one seed scan in one order.
         hash_seed: Text =
             Row::text("hash-seed", "").immutable().hidden().not_built(Part::ScanOrder);
         /// How long one step of moving may take. Nobody waits for a step, so that this changes nothing.
         active_defrag_cycle_us: Number =
             Row::number("active-defrag-cycle-us", 500, 0, 100_000).unit(Unit::Micros).hidden();
+        /// Prevents idle I/O threads from sleeping. Event loops always wait for their sockets, so this changes nothing.
+        io_threads_always_active: Flag = Row::flag("io-threads-always-active", false).hidden();
         /// Loops above which large replies are not copied.
         min_io_threads_avoid_copy_reply: Number =
             Row::number("min-io-threads-avoid-copy-reply", 7, 0, INT)

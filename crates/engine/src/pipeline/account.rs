@@ -211,6 +211,11 @@ impl Worker<'_> {
         let redacted = commandlog::redacted(command.command.spec.secrets, request);
         let request = redacted.as_ref().map_or(request, OwnedRequest::request);
         let log = self.node.commandlogs.of(reason);
-        log.add(len_max, amount, request, &session.info.address, name);
+        let limits = commandlog::LogLimits {
+            entries: len_max,
+            arguments: settings.slowlog_entry_max_argc.size(),
+            argument_bytes: settings.slowlog_entry_max_string_len.size(),
+        };
+        log.add(limits, amount, request, &session.info.address, name);
     }
 }

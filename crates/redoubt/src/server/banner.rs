@@ -30,7 +30,9 @@ pub(crate) fn announce(settings: &Settings, path: Option<&Path>, sentinel: bool)
              config file use redoubt server /path/to/redis.conf"
         );
     }
-    let logs_to_output = settings.logfile.get().is_empty();
+    // A log collector expects only structured lines.
+    let is_legacy = settings.log_format.get() == conf::LogFormat::Legacy;
+    let logs_to_output = is_legacy && settings.logfile.get().is_empty();
     if logs_to_output && (settings.always_show_logo.get() || std::io::stdout().is_terminal()) {
         let mode = if sentinel { "sentinel" } else { "standalone" };
         let text = format!(

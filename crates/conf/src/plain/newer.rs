@@ -1,0 +1,53 @@
+//! Values that Redis 8 or Valkey 9 added to existing settings.
+//!
+//! Each value is translated to its equivalent, or refused with the reason and an alternative. No value is
+//! accepted and then ignored.
+
+use super::ValueError;
+
+/// Refuses the eviction policies of Redis 8.6, which would otherwise evict different keys than configured.
+pub(crate) fn eviction_policy(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    if has(words, "allkeys-lrm") || has(words, "volatile-lrm") {
+        return Err(ValueError::Rule(
+            "eviction of the least recently modified keys is not supported; the closest policies are \
+             allkeys-lru and volatile-lru",
+        ));
+    }
+    Ok(words.to_vec())
+}
+
+/// Refuses the shutdown options of Valkey 9, both of which protect the slots of a cluster primary.
+pub(crate) fn shutdown_options(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    if has(words, "safe") || has(words, "failover") {
+        return Err(ValueError::Rule(
+            "the shutdown options 'safe' and 'failover' are not supported; remove them, and run CLUSTER \
+             FAILOVER on a replica before stopping a cluster primary",
+        ));
+    }
+    Ok(words.to_vec())
+}
+
+/// Translates the per-slot statistics that Redis 8 selects individually (`cpu net mem`) to `yes`.
+#[allow(clippy::unnecessary_wraps, reason = "the signature is that of `Row::translation`")]
+pub(crate) fn slot_statistics(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    // CONFIG SET passes the list as one argument.
+    let joined = words.join(&b' ').to_ascii_lowercase();
+    let mut names = joined.split(|byte| *byte == b' ');
+    let is_selection = names.all(|name| matches!(name, b"cpu" | b"net" | b"mem"));
+    Ok(if is_selection { vec![b"yes".to_vec()] } else { words.to_vec() })
+}
+
+/// Removes the event class of arrays (`a`), which no command changes, and refuses the other classes of
+/// Redis 8, for which subscribers would wait in vain.
+pub(crate) fn event_classes(classes: &[u8]) -> Result<Vec<u8>, ValueError> {
+    if classes.iter().any(|class| b"ocSTIV".contains(class)) {
+        return Err(ValueError::Rule(
+            "the event classes o, c, S, T, I and V of Redis 8 are not supported. Use 'Ag$lshzxeKEtmdn'.",
+        ));
+    }
+    Ok(classes.iter().copied().filter(|class| *class != b'a').collect())
+}
+
+fn has(words: &[Vec<u8>], wanted: &str) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(wanted.as_bytes()))
+}
