@@ -42,10 +42,10 @@ fn check(server: &mut Server, sample: &Sample, how: &str) {
     }
 }
 
-/// A server with what is in the snapshot, `left_out` keys of which are passed over.
-fn loaded(bytes: &[u8], left_out: u64) -> Server {
+/// A server with all keys of the snapshot.
+fn loaded(bytes: &[u8]) -> Server {
     let (set, ..) = read_dataset(bytes, LoadOptions::default(), |_| {}).expect("a sound snapshot");
-    assert_eq!(set.left_out, left_out);
+    assert_eq!(set.left_out, 0);
     let server = Server::new();
     let alone = server.node().keyspace.gate.exclusive();
     drop(set.install(server.node(), &alone));
@@ -62,7 +62,7 @@ fn values_of_every_version_are_read() {
                 continue;
             }
             let sample = Sample { version, value: sample.value.clone(), ..sample };
-            check(&mut loaded(&sample.file(), 0), &sample, "loaded");
+            check(&mut loaded(&sample.file()), &sample, "loaded");
             let mut server = Server::new();
             let payload = sample.payload();
             assert_eq!(server.run(&[b"restore", b"k", b"0", &payload]).0, b"+OK\r\n");
@@ -101,10 +101,10 @@ fn what_stands_around_keys_is_read() {
         (9, "milliseconds", [&[0xfc][..], &EXPIRES_AT_MS.to_le_bytes(), &key(b"k")].concat()),
     ];
     for (version, name, records) in rows {
-        let mut server =
-            loaded(&file(*version, records), u64::from(*name == "a value of a module"));
+        let mut server = loaded(&file(*version, records));
         assert_eq!(server.line("get k"), "$1\r\nv\r\n", "{name}");
-        assert_eq!(server.line("exists m"), ":0\r\n", "{name}");
+        let exists = u8::from(*name == "a value of a module");
+        assert_eq!(server.line("exists m"), format!(":{exists}\r\n"), "{name}");
     }
 }
 
@@ -118,9 +118,7 @@ fn check_lines(server: &mut Server, lines: &[(&str, &str)], name: &str) {
 #[test]
 fn files_that_servers_wrote_are_read() {
     for (name, digits, held) in servers::SNAPSHOTS {
-        // There are no vector sets here.
-        let left_out = u64::from(name == "redis-8.8.0");
-        let mut server = loaded(&servers::unhex(digits), left_out);
+        let mut server = loaded(&servers::unhex(digits));
         for lines in held {
             check_lines(&mut server, lines, name);
         }

@@ -29,7 +29,9 @@ impl Kept {
         let path = dir.path().to_string_lossy().into_owned();
         server.node().settings.dir.set(path.as_bytes().into());
         server.node().settings.enable_debug_command.set(ProtectedAction::Yes);
-        server.node().settings.rdb_keep_unknown_modules.set(keeps);
+        if !keeps {
+            server.check("config set rdb-keep-unknown-modules no", "+OK\r\n");
+        }
         let file = [
             &b"REDIS0010"[..],
             BEFORE,
@@ -57,12 +59,19 @@ impl Kept {
     }
 }
 
+/// A field of INFO persistence; empty if it is absent.
+fn field(server: &mut Server, name: &str) -> String {
+    let info = server.line("info persistence");
+    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.unwrap_or_default().to_owned()
+}
+
 fn position(bytes: &[u8], part: &[u8]) -> Option<usize> {
     bytes.windows(part.len()).position(|window| window == part)
 }
 
 #[test]
-fn it_is_left_out_unless_it_is_to_be_kept() {
+fn module_data_is_dropped_only_on_request_and_counted() {
     let mut left = Kept::new(false);
     left.server.check("dbsize", ":1\r\n");
     left.server.check("save", "+OK\r\n");
@@ -70,7 +79,7 @@ fn it_is_left_out_unless_it_is_to_be_kept() {
     for part in [b"ReJSON", BEFORE, AFTER, VALUE] {
         assert_eq!(position(&saved, part), None);
     }
-    assert!(left.server.line("scan 0 type ReJSON-RL").starts_with("-ERR unknown type name"));
+    assert_eq!(field(&mut left.server, "rdb_last_load_keys_dropped"), "1");
     let mut kept = Kept::new(true);
     let payload = kept.payload("doc");
     let request: &[&[u8]] = &[b"restore", b"doc", b"0", &payload];
@@ -172,19 +181,69 @@ fn a_payload_comes_back_and_digests_see_it() {
 }
 
 #[test]
-fn a_base_of_commands_restores_it() {
+fn a_rewrite_without_the_rdb_preamble_retains_values_and_auxiliary_data() {
+    for has_auxiliary_data in [true, false] {
+        let mut kept = Kept::new(true);
+        let before = kept.server.line("debug digest");
+        let node = kept.server.node();
+        if !has_auxiliary_data {
+            *node.module_data.lock() = std::sync::Arc::default();
+        }
+        node.settings.aof_use_rdb_preamble.set(false);
+        node.settings.appendonly.set(true);
+        append_only::start(node, None).expect("a file");
+        append_only::flush(node).expect("durable");
+        let directory = append_only::directory(&node.settings, &node.disk);
+        let found = load::find(&directory, None).expect("readable").expect("there");
+        assert!(found.has_data);
+        kept.server.check("debug loadaof", "+OK\r\n");
+        assert_eq!(kept.server.line("debug digest"), before);
+        kept.server.check("type doc", "+ReJSON-RL\r\n");
+        let records = if has_auxiliary_data { "2" } else { "0" };
+        assert_eq!(field(&mut kept.server, "opaque_module_aux_records"), records);
+        append_only::stop(node).expect("durable");
+    }
+}
+
+#[test]
+fn info_counts_opaque_keys_through_every_kind_of_change() {
+    /// DUMP of `ARSET a 0 x` in Redis 8.8.
+    const ARRAY: &[u8] = b"\x1c\x01\x00\x00\x03\x01x\x0e\x00\xadV\x8e\x03\x97b\x8e\x9c";
     let mut kept = Kept::new(true);
-    let before = kept.server.line("debug digest");
-    let node = kept.server.node();
-    node.settings.aof_use_rdb_preamble.set(false);
-    node.settings.appendonly.set(true);
-    append_only::start(node, None).expect("a file");
-    append_only::flush(node).expect("durable");
-    let directory = append_only::directory(&node.settings, &node.disk);
-    let found = load::find(&directory, None).expect("readable").expect("there");
-    assert!(found.has_data);
-    kept.server.check("debug loadaof", "+OK\r\n");
-    assert_eq!(kept.server.line("debug digest"), before);
-    kept.server.check("type doc", "+ReJSON-RL\r\n");
-    append_only::stop(node).expect("durable");
+    let server = &mut kept.server;
+    assert_eq!(field(server, "rdb_last_load_keys_dropped"), "0");
+    assert_eq!(server.run(&[b"restore", b"a", b"0", ARRAY]).0, b"+OK\r\n");
+    for (line, keys, types) in [
+        ("copy doc second", "3", "ReJSON-RL=2,array=1"),
+        ("rename second third", "3", "ReJSON-RL=2,array=1"),
+        ("copy a third replace", "3", "ReJSON-RL=1,array=2"),
+        ("move third 1", "3", "ReJSON-RL=1,array=2"),
+        ("debug reload", "3", "ReJSON-RL=1,array=2"),
+        ("copy a {a}b", "4", "ReJSON-RL=1,array=3"),
+        ("del {a}b", "3", "ReJSON-RL=1,array=2"),
+        ("set doc text", "2", "array=2"),
+        ("flushdb", "1", "array=1"),
+        ("swapdb 0 1", "1", "array=1"),
+        // Another key in the same shard, so that the counts outlive the expired key.
+        ("set {third}other v", "1", "array=1"),
+    ] {
+        assert!(!server.line(line).starts_with('-'), "{line}");
+        assert_eq!([field(server, "opaque_keys"), field(server, "opaque_types")], [keys, types]);
+    }
+    server.check("scan 0 count 10000 type array", "*2\r\n$1\r\n0\r\n*1\r\n$5\r\nthird\r\n");
+    server.check("pexpire third 1", ":1\r\n");
+    while server.line("dbsize") != ":1\r\n" {
+        server.expire();
+    }
+    assert_eq!([field(server, "opaque_keys"), field(server, "opaque_types")], ["0", ""]);
+}
+
+#[test]
+fn auxiliary_data_can_be_discarded_without_a_restart() {
+    let mut kept = Kept::new(true);
+    kept.server.check("config set rdb-keep-unknown-modules no", "+OK\r\n");
+    assert_eq!(field(&mut kept.server, "opaque_module_aux_records"), "0");
+    kept.server.check("save", "+OK\r\n");
+    let saved = fs::read(kept.file()).expect("a file");
+    assert_eq!([BEFORE, AFTER].map(|part| position(&saved, part)), [None, None]);
 }

@@ -71,6 +71,11 @@ pub struct Built {
     pub mended: Option<Mended>,
 }
 
+/// A key name for a log line; a placeholder if it `is_hidden` (`hide-user-data-from-log`).
+pub fn logged_key(key: &[u8], is_hidden: bool) -> std::slice::EscapeAscii<'_> {
+    if is_hidden { b"*redacted*".escape_ascii() } else { key.escape_ascii() }
+}
+
 /// A value, and what was wrong with it.
 type Mending<T> = (T, Option<Mended>);
 

@@ -489,6 +489,15 @@ impl Node {
         self.pubsub.notify_keyspace(&self.loops, &classes, (db, event, key));
     }
 
+    /// The module auxiliary data that snapshots contain: none with `rdb-keep-unknown-modules no`.
+    pub fn retained_module_data(&self) -> Arc<[ModuleData]> {
+        if self.settings.rdb_keep_unknown_modules.get() {
+            Arc::clone(&self.module_data.lock())
+        } else {
+            Arc::default()
+        }
+    }
+
     /// Places the calling thread, which is to write a snapshot: on the processors of `list` or those of the
     /// loops, in long slices.
     pub fn place_saver(&self, list: &Text) {

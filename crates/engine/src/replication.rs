@@ -54,6 +54,21 @@ pub struct Link {
     pub fault: Option<String>,
     /// Monotonic time of the next attempt, in the pause before it.
     pub retry_at: Option<Millis>,
+    /// Full syncs that were started since the link last stayed up for a minute.
+    pub recent_full_syncs: u32,
+    /// Commands from a primary that could not be applied since the process started, if there were any.
+    pub apply_errors: Option<ApplyErrors>,
+}
+
+/// Commands of the replication stream that could not be applied. Each one caused a full sync.
+#[derive(Clone, Debug)]
+pub struct ApplyErrors {
+    /// The number of such commands.
+    pub count: u64,
+    /// The name and the error of the last command, on one line.
+    pub last: String,
+    /// Monotonic time of the last error.
+    pub last_at: Millis,
 }
 
 /// One replica of this node.

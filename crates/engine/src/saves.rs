@@ -40,6 +40,8 @@ pub struct SaveState {
     pub saves: u64,
     /// Keys loaded at the start, and those that had expired meanwhile.
     pub loaded: (u64, u64),
+    /// Keys that the last load or full sync dropped: damaged values, and module values if they are not retained.
+    pub dropped_keys: u64,
 }
 
 /// When the data set was last saved, as LASTSAVE tells it.
@@ -102,6 +104,7 @@ impl Saves {
             timetable: None,
             saves: 0,
             loaded: (0, 0),
+            dropped_keys: 0,
         };
         Saves { state: Mutex::new(Rank::Leaf, state), failed: AtomicBool::new(false) }
     }

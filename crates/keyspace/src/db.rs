@@ -5,6 +5,7 @@
 //! found by its number among a few.
 
 use crate::Entry;
+use crate::opaque::OpaqueCounts;
 use crate::slot_keys::SlotKeys;
 use base::Millis;
 use smallvec::SmallVec;
@@ -23,6 +24,7 @@ pub struct Db {
     pub(crate) ends: Ends,
     /// Its keys by slot, where they are known.
     pub(crate) slots: SlotKeys,
+    pub(crate) opaque: OpaqueCounts,
 }
 
 /// When the first thing of a database's part ends.
@@ -54,7 +56,8 @@ impl fmt::Debug for Db {
 impl Default for Db {
     fn default() -> Db {
         let ends = Ends { soonest: NEVER, gathered: None };
-        Db { table: Table::new(), volatile: 0, ends, slots: SlotKeys::default() }
+        let (slots, opaque) = (SlotKeys::default(), OpaqueCounts::default());
+        Db { table: Table::new(), volatile: 0, ends, slots, opaque }
     }
 }
 

@@ -10,6 +10,7 @@ mod fragments;
 pub mod gate;
 mod keyspace;
 mod lockset;
+mod opaque;
 mod relocate;
 mod shard;
 mod slot;

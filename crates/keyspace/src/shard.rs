@@ -157,14 +157,14 @@ impl Shard {
                 raise(&self.walks, db, old);
             }
         }
-        if let ValueRef::Boxed(object) = entry.value()
-            && let Some(collection) = object.fragmented()
-        {
-            collection.sides().moved(entry.key());
+        let (after, place) = (entry.expire_at(), self.dbs.get_or_make(db));
+        if let ValueRef::Boxed(object) = entry.value() {
+            if let Some(collection) = object.fragmented() {
+                collection.sides().moved(entry.key());
+            }
+            place.ends.note(object.soonest());
+            place.opaque.add(object);
         }
-        let (after, of_fields) = (entry.expire_at(), end_of_fields(&entry));
-        let place = self.dbs.get_or_make(db);
-        place.ends.note(of_fields);
         let (slots, knows_slots) = (&mut place.slots, self.knows_slots);
         let old = place.table.insert_telling(hash, entry, &KeyHash, |key| {
             if knows_slots {
@@ -172,6 +172,7 @@ impl Shard {
             }
         });
         place.note_expiry(old.as_ref().and_then(Entry::expire_at), after);
+        place.opaque.remove(old.as_ref());
         old
     }
 
@@ -189,6 +190,7 @@ impl Shard {
         let entry = place.table.remove(hash, key)?;
         place.slots.remove(&place.table, key);
         place.note_expiry(entry.expire_at(), None);
+        place.opaque.remove(Some(&entry));
         self.dbs.drop_empty(db);
         self.watchers.gone(db, key);
         Some(entry)
@@ -296,6 +298,7 @@ impl Shard {
         place.volatile -= count;
         for entry in &gone {
             place.slots.remove(&place.table, entry.key());
+            place.opaque.remove(Some(entry));
         }
         self.dbs.drop_empty(db);
         for entry in &gone {

@@ -120,7 +120,8 @@ fn begin(node: &Node, alone: &Exclusive<'_>, opens: bool) -> Result<(), RewriteR
     facts.rewrites_begun += 1;
     let number = facts.rewrites_begun;
     drop(facts);
-    let is_snapshot = node.settings.aof_use_rdb_preamble.get();
+    // No command can express module auxiliary data.
+    let is_snapshot = node.settings.aof_use_rdb_preamble.get() || cut.has_module_data();
     let reader = opens.then_some(reader);
     writer.send(Request::Rewrite { number, cut: Box::new(cut), reader, is_snapshot });
     Ok(())

@@ -59,6 +59,8 @@ pub struct Cut {
     /// It is of a node of a cluster with several databases.
     has_cluster_databases: bool,
     module_data: Arc<[ModuleData]>,
+    /// Why the keys must not be sent to the replicas of this cut.
+    refusal: Option<String>,
     functions: Arc<Libraries>,
     counts: Vec<(u32, u64, u64)>,
 }
@@ -67,19 +69,17 @@ impl Cut {
     /// Cuts now, for a snapshot in the form of `dialect`. `None` if too many walks are under way. O(shards).
     pub fn take(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<Cut> {
         let compression = node.settings.rdbcompression.get();
-        let form = Form { compression, dialect, is_for_others: false };
-        Cut::with_limits(node, alone, form, LIMITS)
+        Cut::with_limits(node, alone, Form { compression, dialect }, LIMITS)
     }
 
-    /// The same for replicas, who may be other servers: what they cannot load is left out. `None` too if the
-    /// node has failed.
+    /// Cuts for a full sync. `None` also if the node has failed. If the replicas cannot load every key, writing the
+    /// keys fails, so that no replica comes up with a part of the data.
     pub fn for_replicas(node: &Node, alone: &Exclusive<'_>, dialect: Dialect) -> Option<Cut> {
         if node.failure.is_there() {
             return None;
         }
-        let compression = node.settings.rdbcompression.get();
-        let form = Form { compression, dialect, is_for_others: true };
-        Cut::with_limits(node, alone, form, LIMITS)
+        let cut = Cut::take(node, alone, dialect)?;
+        Some(Cut { refusal: unloadable_keys(&node.keyspace, dialect), ..cut })
     }
 
     fn with_limits(node: &Node, alone: &Exclusive<'_>, form: Form, limits: Limits) -> Option<Cut> {
@@ -88,7 +88,6 @@ impl Cut {
         let replid = node.replication.state().history.replid;
         let walk = node.keyspace.cut(alone, Box::new(Recording(Arc::clone(&records))))?;
         node.log.force_select();
-        let module_data = Arc::clone(&node.module_data.lock());
         Some(Cut {
             walk,
             records,
@@ -100,7 +99,8 @@ impl Cut {
             created: base::clock::unix(),
             is_aof_base: false,
             has_cluster_databases: node.has_cluster_databases(),
-            module_data,
+            module_data: node.retained_module_data(),
+            refusal: None,
             functions: node.functions.libraries(),
             counts: counts(&node.keyspace),
         })
@@ -114,6 +114,11 @@ impl Cut {
     /// Whose form the snapshot has.
     pub fn dialect(&self) -> Dialect {
         self.records.form.dialect
+    }
+
+    /// Whether the snapshot contains module auxiliary data.
+    pub fn has_module_data(&self) -> bool {
+        !self.module_data.is_empty()
     }
 
     /// The keys that there are.
@@ -214,12 +219,14 @@ impl Cut {
             return Err(io::ErrorKind::Interrupted.into());
         }
         sink.finish()?;
-        self.records.tell_of_unknown();
         self.module_data(writer, false)?;
         Ok(self.records.keys())
     }
 
     fn begin<W: io::Write>(&self, writer: &mut rdb::Writer<W>) -> io::Result<()> {
+        if let Some(refusal) = &self.refusal {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, refusal.clone()));
+        }
         self.write_info(writer)?;
         self.module_data(writer, true)?;
         self.functions.codes().try_for_each(|code| writer.function(code))
@@ -348,6 +355,21 @@ impl<W: io::Write> Sink<'_, W> {
         let (keys, expires) = known.map_or((0, 0), |&(_, keys, expires)| (keys, expires));
         self.writer.select(db, keys, expires)
     }
+}
+
+/// Describes the keys that no server of `dialect` can load, if there are any. Module values are not among them,
+/// because the replica may have the module.
+fn unloadable_keys(keyspace: &Keyspace, dialect: Dialect) -> Option<String> {
+    if dialect != Dialect::Valkey {
+        return None;
+    }
+    let (value_type, count) =
+        keyspace.opaque_keys().into_iter().find(|(value_type, _)| !value_type.is_module())?;
+    let name = value_type.name();
+    Some(format!(
+        "cannot send the data to a Valkey replica: Valkey has no type '{name}' ({count} keys); find the \
+         keys with SCAN 0 TYPE {name} and delete them, or use a Redis replica"
+    ))
 }
 
 fn counts(keyspace: &Keyspace) -> Vec<(u32, u64, u64)> {

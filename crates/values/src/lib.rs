@@ -32,7 +32,7 @@ pub use hash::{Hash, HashLimits, HashRef};
 pub use kind::Kind;
 pub use list::{List, ListLimits, ListRef};
 pub use object::{Boxed, Object};
-pub use opaque::Opaque;
+pub use opaque::{Opaque, OpaqueType};
 pub use set::{Set, SetLimits, SetRef};
 pub use shared::Shared;
 pub use sorted_set::{SortedSet, SortedSetLimits, SortedSetRef};

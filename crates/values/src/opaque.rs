@@ -18,30 +18,65 @@ const NAME_LEN: u32 = 9;
 const MODULE: u8 = 7;
 
 /// The names that TYPE answers for types of newer servers, by their numbers in snapshots.
-const TYPE_NAMES: [(u8, &str); 3] = [(28, "array"), (33, "bitmap"), (36, "gcra")];
+const TYPE_NAMES: [(u8, &str); 4] = [(28, "array"), (33, "bitmap"), (36, "gcra"), (64, "cron")];
+
+/// The type of an opaque value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OpaqueType {
+    /// The RDB type number.
+    kind: u8,
+    /// The module type ID; zero for built-in types.
+    module_id: u64,
+}
+
+impl OpaqueType {
+    /// Whether a module defines the type. Other types are built into Redis or `KeyDB`.
+    pub fn is_module(self) -> bool {
+        self.kind == MODULE
+    }
+
+    /// The name that TYPE returns.
+    pub fn name(self) -> String {
+        match TYPE_NAMES.iter().find(|(kind, _)| *kind == self.kind) {
+            Some((_, name)) => (*name).to_owned(),
+            None => module_type_name(self.module_id),
+        }
+    }
+
+    /// Whether an opaque type can have this name.
+    pub fn is_name(name: &[u8]) -> bool {
+        let is_of_module =
+            name.len() == NAME_LEN as usize && name.iter().all(|byte| LETTERS.contains(byte));
+        is_of_module || TYPE_NAMES.iter().any(|(_, known)| known.as_bytes() == name)
+    }
+}
 
 /// A value that nobody here understands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opaque {
-    kind: u8,
-    type_id: u64,
+    value_type: OpaqueType,
     bytes: Vec<u8>,
 }
 
 impl Opaque {
     /// The value of the module type `type_id` that is saved as `bytes`, the id included.
     pub fn new(type_id: u64, bytes: Vec<u8>) -> Opaque {
-        Opaque { kind: MODULE, type_id, bytes }
+        Opaque { value_type: OpaqueType { kind: MODULE, module_id: type_id }, bytes }
     }
 
     /// A value of the type that has the number `kind` in snapshots, and is saved as `bytes` there.
     pub fn of_type(kind: u8, bytes: Vec<u8>) -> Opaque {
-        Opaque { kind, type_id: 0, bytes }
+        Opaque { value_type: OpaqueType { kind, module_id: 0 }, bytes }
+    }
+
+    /// The type of the value.
+    pub fn value_type(&self) -> OpaqueType {
+        self.value_type
     }
 
     /// The number of its type in snapshots.
     pub fn kind(&self) -> u8 {
-        self.kind
+        self.value_type.kind
     }
 
     /// How it is saved.
@@ -51,10 +86,7 @@ impl Opaque {
 
     /// The name of its type, as TYPE answers it.
     pub fn type_name(&self) -> String {
-        match TYPE_NAMES.iter().find(|(kind, _)| *kind == self.kind) {
-            Some((_, name)) => (*name).to_owned(),
-            None => module_type_name(self.type_id),
-        }
+        self.value_type.name()
     }
 }
 

@@ -152,6 +152,7 @@ fn unpacked(
     expire_at: Option<Millis>,
 ) -> Result<Entry, CommandError> {
     let settings = &cx.node.settings;
+    let name = image::logged_key(key, settings.hide_user_data_from_log.get());
     let verify = !cx.node.skip_checksums.load(Ordering::Relaxed);
     let value = payload::restore(payload, verify, settings.rdb_keep_unknown_modules.get());
     let value = value.map_err(|error| {
@@ -167,7 +168,7 @@ fn unpacked(
     let built = image::entry(key, value, expire_at, &Limits::of(settings));
     let built = built.map_err(|error| {
         if let BadValue::Damaged(what) = error {
-            tracing::warn!("The key \"{}\" was not restored: {what}", key.escape_ascii());
+            tracing::warn!("The key \"{name}\" was not restored: {what}");
         }
         refused()
     })?;
@@ -182,7 +183,6 @@ fn unpacked(
             return Err(refused());
         }
         Some(mended) => {
-            let name = key.escape_ascii();
             tracing::warn!("The key \"{name}\" was restored in spite of {mended}");
         }
     }

@@ -60,7 +60,7 @@ enum Wanted {
 }
 
 impl<'a> Options<'a> {
-    fn parse(args: &mut Args<'a>, knows_modules: bool) -> Result<Options<'a>, CommandError> {
+    fn parse(args: &mut Args<'a>) -> Result<Options<'a>, CommandError> {
         let mut kind = None;
         let scan = Scan::parse_with(args, |args| {
             let taken = args.take_token("TYPE");
@@ -69,7 +69,7 @@ impl<'a> Options<'a> {
             }
             Ok(taken)
         })?;
-        Ok(Options { scan, kind: kind.map(|name| wanted(name, knows_modules)).transpose()? })
+        Ok(Options { scan, kind: kind.map(wanted).transpose()? })
     }
 
     fn wants(&self, entry: &Entry) -> bool {
@@ -83,14 +83,14 @@ impl<'a> Options<'a> {
 }
 
 /// The type of that name, in any case; a module's, whose name is not known, as it is.
-fn wanted(name: &[u8], knows_modules: bool) -> Result<Wanted, CommandError> {
+fn wanted(name: &[u8]) -> Result<Wanted, CommandError> {
     let kind = [Kind::String, Kind::List, Kind::Set, Kind::SortedSet, Kind::Hash, Kind::Stream]
         .into_iter()
         .find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name));
     let text = String::from_utf8_lossy(name);
     match kind {
         Some(kind) => Ok(Wanted::Kind(kind)),
-        None if knows_modules => Ok(Wanted::Module(text.into_owned())),
+        None if values::OpaqueType::is_name(name) => Ok(Wanted::Module(text.into_owned())),
         None => Err(CommandError::Text(format!("ERR unknown type name '{text}'"))),
     }
 }
@@ -140,8 +140,7 @@ impl Place {
 
 fn scan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut place = Place::of(cursor_of(args.bytes()?)?);
-    let knows_modules = cx.node.settings.rdb_keep_unknown_modules.get();
-    let options = Options::parse(args, knows_modules)?;
+    let options = Options::parse(args)?;
     let mut found = Vec::new();
     let answered = gather(cx, &options, &mut place, &mut found);
     cx.reply.array(2);

@@ -6,7 +6,7 @@
 use base::HostPort;
 use engine::error::CommandError;
 use engine::role::RoleChange;
-use engine::{Args, Command, CommandResult, Context};
+use engine::{Args, Command, CommandResult, Context, Node};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape};
 
 const ARGS: &[Arg] = &[Arg::one_of(
@@ -68,6 +68,9 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Some(HostPort::new(String::from_utf8_lossy(host), port))
     };
     let alone = cx.alone.ok_or(CommandError::Internal)?;
+    if primary.is_none() && cx.node.failure.is_there() {
+        refuse_incomplete_promotion(cx.node)?;
+    }
     let by_sentinel = cx.session.info.names.lock().name.starts_with(b"sentinel-");
     // A sentinel would select this replica again and again, and leave the group without a primary.
     if primary.is_none() && cx.node.replication.is_replica() && !by_sentinel {
@@ -101,6 +104,18 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     Ok(())
 }
 
+/// Refuses to promote a failed replica, which lacks all writes from the failed command on.
+fn refuse_incomplete_promotion(node: &Node) -> CommandResult {
+    if !node.replication.is_replica() || node.settings.replica_allow_incomplete_promotion.get() {
+        return Ok(());
+    }
+    let reason = node.failure.reason().unwrap_or_default();
+    Err(CommandError::Text(format!(
+        "ERR Cannot promote this replica: its data is incomplete ({reason}). Wait for its next full \
+         sync, or accept the loss with CONFIG SET replica-allow-incomplete-promotion yes"
+    )))
+}
+
 #[cfg(test)]
 mod tests {
     use crate::harness::Server;
@@ -127,6 +142,30 @@ mod tests {
         assert_ne!(history.replid, replid, "a promotion begins a new history");
         assert_eq!(history.replid2, replid);
         server.check("append k v", ":1\r\n");
+    }
+
+    #[test]
+    fn a_replica_with_incomplete_data_is_promoted_only_with_consent() {
+        for reason in ["VADD: unknown command 'VADD'", "zunionstore: -ERR syntax error"] {
+            let mut server = Server::new();
+            server.follow("127.0.0.1", 6380);
+            server.node().fail(reason);
+            let refusal =
+                format!("-ERR Cannot promote this replica: its data is incomplete ({reason})");
+            for line in ["replicaof no one", "slaveof NO ONE"] {
+                assert!(server.line(line).starts_with(&refusal), "{line}");
+            }
+            server.line("multi");
+            server.line("slaveof no one");
+            assert!(server.line("exec").contains(&refusal));
+            let info = server.line("info replication");
+            for field in ["role:slave", "slave_priority:0", "replica_data_incomplete:1"] {
+                assert!(info.contains(field), "{field}: {info}");
+            }
+            server.check("config set replica-allow-incomplete-promotion yes", "+OK\r\n");
+            server.check("replicaof no one", "+OK\r\n");
+            server.check("set k v", "+OK\r\n");
+        }
     }
 
     #[test]

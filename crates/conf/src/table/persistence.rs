@@ -24,10 +24,10 @@ macro_rules! persistence_settings {
         rdb_del_sync_files: Flag = Row::flag("rdb-del-sync-files", false);
         /// Forces a snapshot to disk piece by piece while it is written.
         rdb_save_incremental_fsync: Flag = Row::flag("rdb-save-incremental-fsync", true);
-        /// Keeps values and data of modules in snapshots as they are, and writes them back, instead of
-        /// leaving them out. This server understands none of them.
+        /// Retains module values and module auxiliary data as opaque bytes and writes them back. With `no`, a
+        /// load or full sync drops them, and also drops data that Redoubt cannot retain instead of failing.
         rdb_keep_unknown_modules: Flag =
-            Row::flag("rdb-keep-unknown-modules", false).hidden();
+            Row::flag("rdb-keep-unknown-modules", true).hidden();
         /// Refuses writes after a background save failed.
         stop_writes_on_bgsave_error: Flag = Row::flag("stop-writes-on-bgsave-error", true);
         /// Logs every write to a file.

@@ -20,6 +20,9 @@ macro_rules! replication_settings {
         /// The rank in a failover, lower first; 0 is never promoted.
         replica_priority: Number =
             Row::number("replica-priority", 100, 0, INT).aliases(&["slave-priority"]);
+        /// Allows `REPLICAOF NO ONE` on a replica that failed to apply a command from its primary, although later writes are missing.
+        replica_allow_incomplete_promotion: Flag =
+            Row::flag("replica-allow-incomplete-promotion", false).hidden();
         /// The address that the primary and sentinels are told.
         replica_announce_ip: Text =
             Row::text("replica-announce-ip", "").aliases(&["slave-announce-ip"]);

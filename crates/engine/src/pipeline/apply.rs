@@ -85,7 +85,8 @@ impl Worker<'_> {
         result.unwrap_or_else(|error| {
             let name = String::from_utf8_lossy(request.0.word(0)).into_owned();
             let shown: String = format!("{name}: {error}").chars().take(SHOWN_BYTES_MAX).collect();
-            Applied::Failed(shown)
+            // INFO shows the text on one line.
+            Applied::Failed(shown.replace(char::is_control, " "))
         })
     }
 
@@ -274,6 +275,10 @@ impl Call<'_, '_> {
             }
             Some(Native::Done) => return Ok(()),
             None => {}
+        }
+        if prepared.command.is_none() {
+            // The error for clients quotes the arguments, which must not reach the log.
+            return Err(format!("unknown command '{}'", String::from_utf8_lossy(request.word(0))));
         }
         let command = admissible(prepared, request).map_err(|error| error.wire())?;
         if !command.flags.has(Flag::Write) && !command.flags.has(Flag::MayReplicate) {

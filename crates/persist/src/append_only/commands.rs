@@ -2,8 +2,8 @@
 //!
 //! Strings, lists, sets, sorted sets and hashes become commands that one would type; a stream, whose
 //! groups no command makes as they are, becomes a RESTORE of its payload, and so does what a module has
-//! made. A function library becomes a FUNCTION LOAD. Members that end are told by what `KeyDB` calls that. What modules
-//! keep outside the keyspace no command can tell; it is left out.
+//! made. A function library becomes a FUNCTION LOAD. Members that end are told by what `KeyDB` calls that. No command
+//! can express module auxiliary data, so a rewrite that has any writes a snapshot instead.
 
 use aof::{Appender, Note};
 use base::disk::Disk;

@@ -88,7 +88,11 @@ pub enum AofError {
         from: u64,
     },
     /// A request cannot be run.
-    #[error("{reason} reading the append only file {file} at offset {offset}")]
+    #[error(
+        "{reason} reading the append only file {file} at offset {offset}. If Redis or Valkey wrote \
+         the file, stop writes there and run BGREWRITEAOF with aof-use-rdb-preamble yes: Redoubt \
+         retains the values of unknown types in a snapshot, but cannot run their commands"
+    )]
     Refused {
         /// Which file.
         file: String,

@@ -76,6 +76,8 @@ pub struct LoadOptions<'a> {
     pub knows_slots: bool,
     /// Data of modules is kept as it is (`rdb-keep-unknown-modules`), not left out.
     pub keep_modules: bool,
+    /// Key names are redacted in the log (`hide-user-data-from-log`).
+    pub hides_keys: bool,
     /// What the snapshot says of the use of keys counts from here; of keys without a word this is the first.
     pub clock: AccessClock,
     /// What is waited for each key (`key-load-delay`), if anything.
@@ -96,6 +98,7 @@ impl LoadOptions<'_> {
             limits: Limits::of(settings),
             knows_slots: node.slots.is_on(),
             keep_modules: settings.rdb_keep_unknown_modules.get(),
+            hides_keys: settings.hide_user_data_from_log.get(),
             clock: node.access_clock(),
             delay: Some(&settings.key_load_delay),
             given_up: None,
@@ -120,7 +123,8 @@ impl Default for LoadOptions<'_> {
             checksum: true,
             limits: Limits::default(),
             knows_slots: false,
-            keep_modules: false,
+            keep_modules: true,
+            hides_keys: false,
             clock: AccessClock::new(0, None),
             delay: None,
             given_up: None,
@@ -180,7 +184,16 @@ impl Dataset {
     pub fn install(mut self, node: &Node, _alone: &Exclusive<'_>) -> Vec<Shard> {
         *node.module_data.lock() = std::mem::take(&mut self.module_data).into();
         node.functions.replace(std::mem::take(&mut self.functions));
-        self.put_into(&node.keyspace)
+        node.saves.state().dropped_keys = self.lost + self.left_out;
+        let old = self.put_into(&node.keyspace);
+        let opaque: u64 = node.keyspace.opaque_keys().values().sum();
+        if opaque > 0 {
+            tracing::warn!(
+                "Loaded {opaque} keys of types that Redoubt has no commands for. They are retained as \
+                 opaque values; opaque_types in INFO persistence lists the types"
+            );
+        }
+        old
     }
 
     /// As [`Dataset::install`], into a keyspace that nobody else knows; what is known of the data stays.
@@ -245,9 +258,10 @@ fn read_divided<'r>(
     if !counts.passed_over.modules.is_empty() {
         let names: Vec<_> = counts.passed_over.modules.iter().map(String::as_str).collect();
         tracing::warn!(
-            "The snapshot has data of modules that this server does not have ({}): it was left out, {} keys",
-            names.join(", "),
-            counts.passed_over.keys
+            "Dropped {} keys and all auxiliary data of unknown types ({}) from the snapshot, because \
+             rdb-keep-unknown-modules is no",
+            counts.passed_over.keys,
+            names.join(", ")
         );
     }
     if counts.lost + counts.mended > 0 {

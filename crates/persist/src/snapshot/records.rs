@@ -9,12 +9,10 @@ use engine::access::AccessClock;
 use engine::image;
 use engine::walk_queues::WalkQueues;
 use keyspace::{Entry, Record, Recorder, Visitor};
-use rdb::format::value_type::MODULE;
 use rdb::{Attributes, Dialect, Encoder};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use values::Opaque;
 use values::fragment::Outline;
 
 /// Bytes of records in memory from which on they are moved to a file in the data directory.
@@ -37,16 +35,9 @@ pub(super) struct Form {
     pub(super) compression: bool,
     /// Whose form it is.
     pub(super) dialect: Dialect,
-    /// It is not only this server that will load them.
-    pub(super) is_for_others: bool,
 }
 
 impl Form {
-    /// Whether those who will load them know the type of `value`, which nobody here understands.
-    fn is_known(self, value: &Opaque) -> bool {
-        !self.is_for_others || self.dialect == Dialect::Redis || value.kind() == MODULE
-    }
-
     /// An encoder that leaves the packing to another one.
     pub(super) fn drafting(self) -> Encoder {
         Encoder::drafting(self.compression).speaking(self.dialect)
@@ -66,8 +57,6 @@ pub(super) struct Records {
     pub(super) packing: Mutex<Encoder>,
     pub(super) form: Form,
     keys: AtomicU64,
-    /// Keys that were left out since their type is unknown to those who read the dialect.
-    unknown: AtomicU64,
     /// The access clock, if keys are told with their use.
     clock: Option<AccessClock>,
     pub(super) spool: Spool,
@@ -87,7 +76,6 @@ impl Records {
             packing: Mutex::new(Rank::Walk, form.packing()),
             form,
             keys: AtomicU64::new(0),
-            unknown: AtomicU64::new(0),
             clock,
             spool: Spool::new(limits, queues),
             lent: Mutex::new(Rank::Walk, VecDeque::new()),
@@ -117,16 +105,6 @@ impl Records {
         self.lent.lock().push_back(lent);
     }
 
-    /// Logs how many keys were left out, if any were.
-    pub(super) fn tell_of_unknown(&self) {
-        let unknown = self.unknown.load(Ordering::Acquire);
-        if unknown > 0 {
-            tracing::warn!(
-                "{unknown} keys were left out of a snapshot for Valkey, which has no such types"
-            );
-        }
-    }
-
     /// How many keys were recorded.
     pub(super) fn keys(&self) -> u64 {
         self.keys.load(Ordering::Acquire)
@@ -138,10 +116,6 @@ pub(super) struct Recording(pub(super) Arc<Records>);
 
 impl Recorder for Recording {
     fn record(&self, db: u32, entry: &mut Entry, visitor: Visitor) {
-        if engine::keys::opaque(entry).is_some_and(|value| !self.0.form.is_known(value)) {
-            self.0.unknown.fetch_add(1, Ordering::AcqRel);
-            return;
-        }
         self.0.keys.fetch_add(1, Ordering::AcqRel);
         let attributes = self.0.attributes(entry);
         if let Some(lent) = Lent::of(db, entry, attributes) {

@@ -42,7 +42,7 @@ impl<F: FnOnce()> Write for Slow<F> {
 
 fn form(node: &Node) -> Form {
     let compression = node.settings.rdbcompression.get();
-    Form { compression, dialect: Dialect::Redis, is_for_others: false }
+    Form { compression, dialect: Dialect::Redis }
 }
 
 const KEYS: u32 = 8000;
@@ -298,7 +298,7 @@ fn large_values_are_saved_as_they_were_whatever_happens_meanwhile() {
     cut.write(&node, &mut writer, |_| true).expect("written");
     let bytes = writer.finish().expect("finished").bytes;
     assert_ne!(digests(&node.keyspace), before);
-    let options = LoadOptions { keep_modules: true, ..LoadOptions::default() };
+    let options = LoadOptions::default();
     let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
     loaded.install(&node, &node.keyspace.gate.exclusive());
     let after = digests(&node.keyspace);
@@ -389,7 +389,7 @@ fn the_use_of_keys_is_told_if_the_policy_goes_by_it() {
             let expected = if is_told { used } else { Attributes::default() };
             assert_eq!(told, expected, "{policy:?} {}", key.escape_ascii());
         }
-        let options = LoadOptions { keep_modules: true, ..LoadOptions::of(&node, None) };
+        let options = LoadOptions::of(&node, None);
         let clock = options.clock;
         let (loaded, ..) = read_dataset(&bytes[..], options, |_| {}).expect("sound");
         loaded.install(&node, &node.keyspace.gate.exclusive());

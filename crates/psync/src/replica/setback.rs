@@ -58,6 +58,12 @@ impl Replica {
         self.state = State::Waiting { until: now + pause };
     }
 
+    /// The number of full syncs that were started since the link last stayed up for [`RETRY_PERIOD_MAX`].
+    pub fn recent_full_syncs(&self, now: Millis) -> u32 {
+        let is_steady = self.is_link_up() && now.since(self.online_since) >= RETRY_PERIOD_MAX;
+        if is_steady { 0 } else { self.syncs }
+    }
+
     /// How long to wait before the next attempt.
     pub(super) fn pause(&self) -> Millis {
         let doublings = self.syncs.saturating_sub(1).min(u64::BITS / 2);

@@ -61,7 +61,7 @@ impl Fields {
         let has_keys = loop {
             match loader.next_item() {
                 Ok(Some(Item::Aux { key, value })) => fields.note(&key, &value),
-                Ok(Some(Item::Key(_))) => break true,
+                Ok(Some(Item::Key(_) | Item::ModuleSkipped { key: Some(_), .. })) => break true,
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => break false,
             }

@@ -172,6 +172,17 @@ pub enum LoadError {
         /// Where.
         offset: u64,
     },
+    /// Valid data that Redoubt can neither use nor write back.
+    #[error(
+        "cannot retain {what} (offset {offset}); remove it on the source server, or set \
+         rdb-keep-unknown-modules no to load without it and without all module data"
+    )]
+    Unretainable {
+        /// The kind of data.
+        what: &'static str,
+        /// The offset at which the data ends.
+        offset: u64,
+    },
     /// A string longer than the limit.
     #[error("a string of {len} bytes at offset {offset} is longer than the limit of {max}")]
     TooLong {

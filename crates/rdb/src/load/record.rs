@@ -9,6 +9,9 @@ use super::{Item, LoadError, LoadedKey, LoadedValue, Loader, Place, unix_millis}
 use crate::format::{self, Attributes, opcode, value_type};
 use values::Opaque;
 
+/// The flag of a key metadata class that allows a server without the module to skip the metadata.
+const KEY_META_ALLOW_IGNORE: u32 = 1;
+
 impl Loader<'_> {
     /// Whether Valkey's own numbers count.
     pub(super) fn is_valkey(&self) -> bool {
@@ -37,8 +40,8 @@ impl Loader<'_> {
             t::STRING..=t::ZSET_2 | t::HASH_ZIPMAP..=t::STREAM_3 => true,
             t::VALKEY_HASH..=t::VALKEY_PATH_HASH if self.is_valkey() => true,
             // What nobody here understands is written back with any header.
-            t::ARRAY | t::BITMAP | t::GCRA => true,
-            t::HASH_METADATA_EARLY..=t::GCRA | t::CRON => !self.is_valkey(),
+            t::ARRAY | t::BITMAP | t::GCRA | t::CRON => true,
+            t::HASH_METADATA_EARLY..=t::GCRA => !self.is_valkey(),
             _ => false,
         }
     }
@@ -82,6 +85,10 @@ impl Loader<'_> {
         }
         match kind {
             value_type::MODULE => self.module_key(attributes),
+            value_type::CRON if !self.keeps_modules => self.skip_key(kind, "cron"),
+            value_type::VALKEY_PATH_HASH if self.is_valkey() && !self.keeps_modules => {
+                self.skip_key(kind, "pathhash")
+            }
             _ if !self.is_value(kind) => Err(unsupported(kind, offset)),
             _ => {
                 let (key, value) = (self.bytes()?, self.value(kind)?);
@@ -110,20 +117,26 @@ impl Loader<'_> {
             }
             t::ZSET | t::ZSET_2 | t::ZSET_ZIPLIST | t::ZSET_LISTPACK => self.sorted_set(kind),
             t::STREAM | t::STREAM_2 | t::STREAM_3 | t::STREAM_4 | t::STREAM_5 => self.stream(kind),
+            // Redis uses the same type number for another type, so the value cannot be written back.
             t::VALKEY_PATH_HASH if self.is_valkey() => {
-                self.skipped(kind, "a hash of hashes, which this server does not have")
+                self.walk_value(kind, Reach::All)?;
+                Err(self.unretainable("a path hash of Valkey 9.2"))
             }
-            t::CRON => self.skipped(kind, "a job, which this server does not run"),
             t::BITMAP => self.bitmap(),
-            t::ARRAY | t::GCRA => self.opaque_value(kind),
+            t::ARRAY | t::GCRA | t::CRON => self.opaque_value(kind),
             _ => self.hash(kind),
         }
     }
 
-    /// Passes over a value that is lost for this reason.
-    fn skipped(&mut self, kind: u8, why: &'static str) -> Result<LoadedValue, LoadError> {
+    /// Skips a key and its value, whose type is called `name`.
+    fn skip_key(&mut self, kind: u8, name: &str) -> Result<Item, LoadError> {
+        let key = self.bytes()?;
         self.walk_value(kind, Reach::All)?;
-        Ok(self.unreadable(why))
+        Ok(Item::ModuleSkipped { module: name.to_owned(), key: Some(key) })
+    }
+
+    fn unretainable(&self, what: &'static str) -> LoadError {
+        LoadError::Unretainable { what, offset: self.source.offset() }
     }
 
     /// Keeps a value as it is.
@@ -141,12 +154,16 @@ impl Loader<'_> {
         LoadedValue::Unreadable(what)
     }
 
-    /// Passes over what modules know of a key.
+    /// Skips the metadata that modules have attached to a key. As in Redis without the module, this is an error
+    /// unless the module has marked its metadata as optional, or module data is being dropped.
     pub(super) fn skip_key_meta(&mut self) -> Result<(), LoadError> {
         let count = self.source.length()?;
         for _ in 0..count {
-            self.source.skip(4)?;
+            let class = u32::from_le_bytes(self.source.array()?);
             self.skip_parts()?;
+            if self.keeps_modules && class & KEY_META_ALLOW_IGNORE == 0 {
+                return Err(self.unretainable("metadata that a module has attached to a key"));
+            }
         }
         Ok(())
     }

@@ -425,11 +425,6 @@ fn an_odd_value_leaves_its_neighbours() {
         (16, b"\x09\x09\0\0\0\x01\0\x01\x01\xff", "a field without a value"),
         (18, b"\x01\x03\x01a", "an unknown kind of list node"),
         (19, b"\x01\x01x\x07\x07\0\0\0\0\0\xff\0\0\0\0\0\0\0\0\0", "a stream block without an id"),
-        (
-            64,
-            b"\x01s\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x01k\x00",
-            "a job, which this server does not run",
-        ),
     ];
     for &(kind, value, reason) in rows {
         let records = [&[kind][..], b"\x01k", value, b"\x00\x05other\x04here"].concat();
@@ -461,4 +456,42 @@ fn only_names_that_hashes_share_have_a_limit() {
         let found = items(&snapshot(b"REDIS0017", &record)).unwrap().pop().unwrap();
         assert_eq!(found, key_with("k", expected, Attributes::default()));
     }
+}
+
+/// A cron job of `KeyDB`: script, start and interval, one key, no arguments.
+const CRON_JOB: &[u8] = b"\x01s\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x01k\x00";
+
+#[test]
+fn data_that_cannot_be_retained_fails_the_load_unless_module_data_is_dropped() {
+    let rows: [(&[u8], &[u8], &str); 3] = [
+        (b"VALKEY081", b"\x17\x01k\x01\x01p\x01\x01f\x01v", "a path hash"),
+        (b"REDIS0013", b"\xf3\x01\x00abc\x02\x05\x00\x00\x01k\x01v", "metadata"),
+        // Only the first of two classes is optional.
+        (b"REDIS0014", b"\xf3\x02\x01abc\x00\x08abd\x00\x00\x01k\x01v", "metadata"),
+    ];
+    for (header, record, what) in rows {
+        let bytes = snapshot(header, record);
+        let error = Loader::new(&bytes[..]).keep_modules(true).next_item().unwrap_err();
+        assert!(error.to_string().starts_with(&format!("cannot retain {what}")), "{error}");
+        assert_eq!(items(&bytes).unwrap().len(), 1, "{what}");
+    }
+}
+
+#[test]
+fn optional_key_metadata_is_skipped_and_cron_jobs_are_retained() {
+    let job = LoadedValue::Opaque(values::Opaque::of_type(64, CRON_JOB.to_vec()));
+    let rows = [
+        (b"\xf3\x01\x01abc\x02\x05\x00\x00\x01k\x01v".to_vec(), text("k", "v")),
+        ([b"\x40\x01k", CRON_JOB].concat(), key_with("k", job, Attributes::default())),
+    ];
+    for (record, expected) in rows {
+        let bytes = snapshot(b"REDIS0013", &record);
+        assert_eq!(Loader::new(&bytes[..]).keep_modules(true).next_item().unwrap(), Some(expected));
+    }
+}
+
+#[test]
+fn a_snapshot_with_only_module_keys_is_not_empty() {
+    let bytes = snapshot(b"REDIS0010", b"\x07\x03doc\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x00");
+    assert!(Fields::of_head(&bytes[..]).1);
 }

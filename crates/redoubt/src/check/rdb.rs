@@ -4,7 +4,8 @@ use super::bar::{Bar, Lines};
 use super::compressed;
 use base::Millis;
 use engine::image::{self, BadValue, Built, Limits};
-use rdb::{Item, LoadError, Loader};
+use rdb::{Item, LoadError, LoadedValue, Loader};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 
@@ -27,6 +28,8 @@ struct Found {
     lost: u64,
     /// Keys that would be mended.
     mended: u64,
+    /// Keys with opaque values, by type name.
+    opaque: BTreeMap<String, u64>,
 }
 
 impl Found {
@@ -34,6 +37,23 @@ impl Found {
         self.keys += 1;
         self.expires += u64::from(expire_at.is_some());
         self.expired += u64::from(expire_at.is_some_and(|at| at <= now));
+    }
+
+    fn summarize(&self, out: &mut dyn Write) -> io::Result<()> {
+        let Found { keys, expires, expired, lost, mended, opaque } = self;
+        writeln!(out, "[info] {keys} keys read\n[info] {expires} expires")?;
+        writeln!(out, "[info] {expired} already expired")?;
+        if lost + mended > 0 {
+            writeln!(out, "[info] {lost} keys lost, {mended} mended")?;
+        }
+        for (name, count) in opaque {
+            writeln!(
+                out,
+                "[info] {count} keys of type {name} are opaque: Redoubt retains them, but has no \
+                 commands for them"
+            )?;
+        }
+        Ok(())
     }
 }
 
@@ -81,13 +101,16 @@ pub(super) fn check<'r>(
     out: &mut dyn Write,
 ) -> io::Result<Option<(Rest<'r>, u64)>> {
     writeln!(out, "[offset 0] Checking RDB file {name}")?;
-    let mut loader = Loader::new(input);
+    let mut loader = Loader::new(input).keep_modules(true);
     let (mut found, now) = (Found::default(), base::clock::unix());
     let limits = Limits::default();
     let damage = loop {
         match loader.next_item() {
             Ok(Some(Item::Key(key))) => {
                 found.count(key.attributes.expire_at, now);
+                if let LoadedValue::Opaque(value) = &key.value {
+                    *found.opaque.entry(value.type_name()).or_default() += 1;
+                }
                 let name = key.key.escape_ascii();
                 let finding = match image::entry(&key.key, key.value, None, &limits) {
                     Ok(Built { mended: None, .. }) => continue,
@@ -103,7 +126,7 @@ pub(super) fn check<'r>(
                 };
                 writeln!(out, "[offset {}] Key '{name}' {finding}", loader.offset())?;
             }
-            Ok(Some(item)) => say(&item, loader.offset(), &mut found, out)?,
+            Ok(Some(item)) => say(&item, loader.offset(), out)?,
             Ok(None) => break None,
             Err(error) => break Some(text_of(&error)),
         }
@@ -126,12 +149,7 @@ pub(super) fn check<'r>(
             writeln!(out, "[offset {offset}] {text}")?;
         }
     }
-    let Found { keys, expires, expired, lost, mended } = found;
-    writeln!(out, "[info] {keys} keys read\n[info] {expires} expires")?;
-    writeln!(out, "[info] {expired} already expired")?;
-    if lost + mended > 0 {
-        writeln!(out, "[info] {lost} keys lost, {mended} mended")?;
-    }
+    found.summarize(out)?;
     if damage.is_some() {
         return Ok(None);
     }
@@ -147,19 +165,15 @@ fn text_of(error: &LoadError) -> String {
     }
 }
 
-fn say(item: &Item, offset: u64, found: &mut Found, out: &mut dyn Write) -> io::Result<()> {
+fn say(item: &Item, offset: u64, out: &mut dyn Write) -> io::Result<()> {
     match item {
         Item::Aux { key, value } => {
             let (key, value) = (String::from_utf8_lossy(key), String::from_utf8_lossy(value));
             writeln!(out, "[offset {offset}] AUX FIELD {key} = '{value}'")
         }
         Item::SelectDb(db) => writeln!(out, "[offset {offset}] Selecting DB ID {db}"),
-        Item::ModuleSkipped { key: Some(_), .. } => {
-            found.keys += 1;
-            Ok(())
-        }
-        Item::ModuleSkipped { module, .. } => {
-            writeln!(out, "[offset {offset}] MODULE AUX for: {module}")
+        Item::ModuleData(data) => {
+            writeln!(out, "[offset {offset}] MODULE AUX for: {}", data.module)
         }
         _ => Ok(()),
     }

@@ -37,7 +37,8 @@ impl Shared {
         let facts = Facts {
             unix: base::clock::unix(),
             offset: node.log.end().0,
-            silence: last_heard.filter(|_| link.ever_synced),
+            // A replica that failed to apply the stream has no data that it could be elected with.
+            silence: last_heard.filter(|_| link.ever_synced && !node.failure.is_there()),
             is_synced: is_replica && is_synced,
             is_linked: is_replica && is_linked,
             is_paused: node.pause.is_failing_over(),

@@ -16,7 +16,7 @@ use connection::{Connection, Served};
 use engine::Node;
 use engine::pipeline::Worker;
 use engine::placement::place;
-use engine::replication::{Link, LinkState};
+use engine::replication::{ApplyErrors, Link, LinkState};
 use loading::Load;
 use persist::snapshot::Dataset;
 use psync::Replica;
@@ -69,6 +69,7 @@ struct Inbound<'n> {
     announced: Option<(RunId, Offset)>,
     was_up: bool,
     sync_last_io: Option<Millis>,
+    apply_errors: Option<ApplyErrors>,
 }
 
 /// The thread's body.
@@ -94,6 +95,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
         announced: None,
         was_up: false,
         sync_last_io: None,
+        apply_errors: None,
     };
     while !shared.stopping.load(Ordering::Acquire) {
         shared.begin_turn();
@@ -312,6 +314,8 @@ impl Inbound<'_> {
                 self.stream.end();
                 self.node.fail(&error);
                 self.machine.handle_apply_failed(now, &error);
+                let count = self.apply_errors.as_ref().map_or(0, |errors| errors.count) + 1;
+                self.apply_errors = Some(ApplyErrors { count, last: error, last_at: now });
             }
         }
         self.node.hand_over();
@@ -409,7 +413,8 @@ impl Inbound<'_> {
         if !self.is_current() {
             return;
         }
-        let facts = self.machine.facts(base::clock::monotonic());
+        let now = base::clock::monotonic();
+        let facts = self.machine.facts(now);
         let state = match facts.state {
             psync::replica::LinkState::None | psync::replica::LinkState::Connect => {
                 LinkState::Connect
@@ -433,6 +438,8 @@ impl Inbound<'_> {
             is_loading: self.load.is_some(),
             fault: facts.last_fault,
             retry_at: facts.retry_at,
+            recent_full_syncs: self.machine.recent_full_syncs(now),
+            apply_errors: self.apply_errors.clone(),
         });
         let up = state == LinkState::Connected;
         if up != self.was_up {

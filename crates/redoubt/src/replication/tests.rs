@@ -568,6 +568,16 @@ fn a_command_that_cannot_be_applied_asks_for_a_full_sync() {
     reader.get_mut().write_all(SET_A.as_bytes()).unwrap();
     until("a good stream is applied", || replica.node.log.end().0 == 500 + SET_A.len() as u64);
     replica.client().check("GET a", "$1\r\n1\r\n");
+    until("the link is up", || replica.is_linked());
+    let info = replica.client().run("INFO replication");
+    for field in [
+        "replica_apply_errors:3\r\n",
+        "replica_last_apply_error:EXEC: EXEC without MULTI\r\n",
+        "master_link_repeated_full_syncs:3\r\n",
+    ] {
+        assert!(info.contains(field), "{field}: {info}");
+    }
+    assert!(!info.contains("replica_data_incomplete"), "{info}");
 }
 
 #[test]

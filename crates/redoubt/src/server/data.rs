@@ -330,7 +330,10 @@ fn load_snapshot(node: &Arc<Node>, options: LoadOptions<'_>) -> Result<(), Strin
         node.load.note(bytes);
     });
     let loaded = loaded.map_err(|error| {
-        tell_of_damage(&name, &error);
+        // The checker's report names keys.
+        if !options.hides_keys {
+            tell_of_damage(&name, &error);
+        }
         tracing::error!("Terminating server after rdb file reading failure.");
         format!("Fatal error loading the DB, check server logs. {name}: {error}")
     })?;

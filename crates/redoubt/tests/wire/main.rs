@@ -30,6 +30,7 @@ mod limits;
 mod listening;
 mod metrics;
 mod migrate;
+mod opaque;
 mod pipelines;
 mod plan;
 mod process;

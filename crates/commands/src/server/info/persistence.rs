@@ -1,11 +1,16 @@
 //! INFO persistence. Nothing forks; in place of what copy-on-write would cost stands the memory of what
 //! writers had to save ahead of the saver.
 
-use super::Field::{self, Always, When};
+use super::Field::{self, Always, Lines, When};
 use super::facts::{Facts, flag};
 use engine::append_only;
 use engine::loading::LoadProgress;
+use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::sync::atomic::Ordering;
+
+/// The most types that `opaque_types` lists.
+const OPAQUE_TYPES_MAX: usize = 32;
 
 pub(super) const FIELDS: &[Field] = &[
     Always("loading", |facts| flag(facts.node.loading.load(Ordering::Acquire))),
@@ -37,6 +42,11 @@ pub(super) const FIELDS: &[Field] = &[
     Always("rdb_last_cow_size", |facts| facts.node.saves.state().last_ahead_bytes.to_string()),
     Always("rdb_last_load_keys_expired", |facts| facts.node.saves.state().loaded.1.to_string()),
     Always("rdb_last_load_keys_loaded", |facts| facts.node.saves.state().loaded.0.to_string()),
+    Always("rdb_last_load_keys_dropped", |facts| facts.node.saves.state().dropped_keys.to_string()),
+    Lines(opaque_keys),
+    Always("opaque_module_aux_records", |facts| {
+        facts.node.retained_module_data().len().to_string()
+    }),
     Always("aof_enabled", |facts| flag(facts.node.settings.appendonly.get())),
     Always("aof_rewrite_in_progress", |facts| flag(facts.node.append_only.facts().is_rewriting())),
     Always("aof_rewrite_scheduled", |facts| {
@@ -86,6 +96,22 @@ pub(super) const FIELDS: &[Field] = &[
         while_loading(facts, |load| load.eta_s.map_or_else(|| "-1".into(), |s| s.to_string()))
     }),
 ];
+
+/// The number of keys with opaque values, and their number by type if there are any.
+fn opaque_keys(facts: &Facts<'_>, text: &mut String) {
+    // Encoding versions of a module type have different IDs but the same name.
+    let mut by_name: BTreeMap<String, u64> = BTreeMap::new();
+    for (value_type, count) in facts.node.keyspace.opaque_keys() {
+        *by_name.entry(value_type.name()).or_default() += count;
+    }
+    // Writing to a string cannot fail.
+    let _ = write!(text, "opaque_keys:{}\r\n", by_name.values().sum::<u64>());
+    if !by_name.is_empty() {
+        let types = by_name.iter().take(OPAQUE_TYPES_MAX);
+        let types: Vec<String> = types.map(|(name, count)| format!("{name}={count}")).collect();
+        let _ = write!(text, "opaque_types:{}\r\n", types.join(","));
+    }
+}
 
 /// A field of the load under way, if there is one.
 fn while_loading(facts: &Facts<'_>, field: impl Fn(&LoadProgress) -> String) -> Option<String> {

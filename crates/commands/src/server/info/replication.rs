@@ -3,7 +3,7 @@
 use super::Field::{self, Always, Lines, When};
 use super::facts::{Facts, flag, ratio};
 use base::{Millis, Offset};
-use engine::replication::LinkState;
+use engine::replication::{ApplyErrors, LinkState};
 use std::fmt::Write;
 
 pub(super) const FIELDS: &[Field] = &[
@@ -48,6 +48,21 @@ pub(super) const FIELDS: &[Field] = &[
         let at = facts.replication().link.retry_at;
         at.filter(|_| is_replica(facts))
             .map(|at| (at.since(facts.now).0.div_ceil(1000)).to_string())
+    }),
+    // Redoubt's own fields, which a healthy replica does not have.
+    When("master_link_repeated_full_syncs", |facts| {
+        let repeated = facts.replication().link.recent_full_syncs.saturating_sub(1);
+        (is_replica(facts) && repeated > 0).then(|| repeated.to_string())
+    }),
+    When("replica_data_incomplete", |facts| {
+        (is_replica(facts) && facts.node.failure.is_there()).then(|| flag(true))
+    }),
+    When("replica_apply_errors", |facts| {
+        apply_errors(facts).map(|errors| errors.count.to_string())
+    }),
+    When("replica_last_apply_error", |facts| apply_errors(facts).map(|errors| errors.last.clone())),
+    When("replica_last_apply_error_seconds_ago", |facts| {
+        apply_errors(facts).map(|errors| seconds_since(facts, errors.last_at))
     }),
     When("replicas_repl_buffer_size", |facts| of_two_channels(facts, |(now, _)| now)),
     When("replicas_repl_buffer_peak", |facts| of_two_channels(facts, |(_, peak)| peak)),
@@ -124,6 +139,10 @@ fn replicas(facts: &Facts<'_>, text: &mut String) {
 
 fn is_replica(facts: &Facts<'_>) -> bool {
     facts.replication().primary.is_some()
+}
+
+fn apply_errors<'f>(facts: &'f Facts<'_>) -> Option<&'f ApplyErrors> {
+    facts.replication().link.apply_errors.as_ref()
 }
 
 fn is_up(facts: &Facts<'_>) -> bool {

@@ -217,7 +217,7 @@ impl<'a> Builder<'a> {
             self.counts.expired += 1;
             return;
         }
-        let name = key.escape_ascii();
+        let name = image::logged_key(&key, self.site.options.hides_keys);
         let entry = match image::entry(&key, value, at, &self.site.options.limits) {
             Ok(Built { entry, mended: None }) => entry,
             Ok(Built { entry, mended: Some(mended) }) => {
@@ -300,8 +300,8 @@ impl<'a> Builder<'a> {
         for Made { hash, offset, entry } in made.drain(..) {
             self.counts.keys += 1;
             if let Some(old) = shard.insert(self.db, hash, entry) {
-                let error =
-                    format!("the key {:?} is there twice", old.key().escape_ascii().to_string());
+                let name = image::logged_key(old.key(), self.site.options.hides_keys);
+                let error = format!("the key {:?} is there twice", name.to_string());
                 self.site.blame(offset, invalid(offset, error));
             }
         }

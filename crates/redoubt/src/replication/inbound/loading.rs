@@ -117,6 +117,11 @@ fn load(pipe: Pipe, number: u64) {
     let options = LoadOptions { given_up: Some(&given_up), ..LoadOptions::of(&shared.node, None) };
     let loaded = read_dataset(pipe, options, |_| {});
     let result = match loaded {
+        // A replica without these keys would report its link as up and could be promoted.
+        Ok((dataset, ..)) if dataset.lost > 0 => Err(format!(
+            "{} keys have damaged values (see the log); delete or rewrite them on the primary",
+            dataset.lost
+        )),
         Ok((dataset, mut rest, _)) => {
             // The link ends the snapshot; what the loader does not want is read all the same.
             let drained = io::copy(&mut rest, &mut io::sink());

@@ -98,7 +98,6 @@ fn digest_by(ways: &[(&str, Way)], name: &str, snapshot: &[u8], line: &str) -> (
     let mut digests = ways.iter().map(|(how, way)| {
         let with = settings();
         with.enable_debug_command.set(ProtectedAction::Yes);
-        with.rdb_keep_unknown_modules.set(true);
         let server = Server::start(with);
         way(&server, snapshot);
         let mut client = server.client();
@@ -139,6 +138,18 @@ fn checked(snapshot: &[u8]) -> String {
     let mut out = Vec::new();
     check_rdb("check-rdb", &[file.to_str().unwrap().to_owned()], &mut out, &Bar::default());
     String::from_utf8(out).unwrap()
+}
+
+/// A replica does not come up without a key of its primary.
+fn check_that_a_full_sync_fails(snapshot: &[u8]) {
+    let (primary, server) = (FakePrimary::new(), Server::start(settings()));
+    server.follow(Some(primary.port));
+    let (mut reader, _) = primary.accept();
+    FakePrimary::send_snapshot(&mut reader, 0, snapshot);
+    let info = || server.client().run("INFO replication");
+    until("the cause is in INFO", || info().contains("1 keys have damaged values"));
+    assert!(info().contains("master_link_status:down") && info().contains("slave_priority:0"));
+    server.client().check("DBSIZE", ":0\r\n");
 }
 
 /// Values that contradict themselves, or make no sense, cost no other; those whose meaning is clear are there.
@@ -184,7 +195,11 @@ fn odd_values_cost_the_same_each_way() {
         let is_there = finding.starts_with("has ");
         // What the others mend, RESTORE refuses.
         let mends = |(how, _): &(&str, Way)| !is_there || *how != "by RESTORE";
-        let ways: Vec<(&str, Way)> = WAYS.into_iter().filter(mends).collect();
+        let mut ways: Vec<(&str, Way)> = WAYS.into_iter().filter(mends).collect();
+        if finding.starts_with("is lost") {
+            ways.retain(|(how, _)| *how != "by a full synchronization");
+            check_that_a_full_sync_fails(&snapshot);
+        }
         let (_, found) = digest_by(&ways, finding, &snapshot, "EXISTS a b odd");
         assert_eq!(found, format!(":{}\r\n", 2 + u8::from(is_there)), "type {kind}, {finding}");
     }
