@@ -6,6 +6,7 @@
 mod cluster;
 mod lost;
 mod memory;
+mod migration;
 mod sentinels;
 mod settings;
 mod slow;
@@ -75,6 +76,10 @@ const RULES: &[Rule] = &[
     sentinels::disagreement,
     sentinels::too_few,
     sentinels::nobody_to_promote,
+    migration::apply_errors,
+    migration::repeated_full_syncs,
+    migration::full_syncs_of_absent_replica,
+    migration::dropped_keys,
     syncs::endless,
     syncs::storm,
     syncs::broken_link,
@@ -88,6 +93,7 @@ const RULES: &[Rule] = &[
     settings::writable_replica,
     settings::smaller_replica,
     settings::connections,
+    migration::opaque_data,
 ];
 
 /// Everything that is wrong with what was seen.
