@@ -4,18 +4,21 @@
 //! `--program` may name a Redis server, which shows that a case expects only what Redis does; cases about Redoubt's own
 //! subcommands are then left out.
 
+mod append_only;
 mod benchmark;
 mod client;
 mod cluster;
 mod cluster_migration;
 mod clustered;
 mod compare;
+mod directives;
 mod doctor;
 mod failover;
 mod functions;
 mod handover;
 mod load;
 mod migrate;
+mod moving;
 mod replication;
 mod replies;
 mod saved_files;
@@ -65,6 +68,10 @@ type Play = fn(&Stage) -> Outcome;
 
 /// Cases that run once with each peer.
 const WITH_EACH_PEER: &[(&str, Play)] = &[
+    ("group-migrates-and-returns", moving::there_and_back),
+    ("aof-moves-to-peer", append_only::to_peer),
+    ("aof-comes-from-peer", append_only::from_peer),
+    ("directives-of-the-peer", directives::all_known),
     ("stock-follows-redoubt", replication::stock_follows),
     ("redoubt-follows-stock", replication::follows_stock),
     ("stock-follows-redoubt-over-tls", tls::stock_follows),
