@@ -7,12 +7,14 @@ use crate::slot::{SHARD_COUNT, Slot};
 use crate::walk::{Recorder, Step, WALKS_MAX, Walk};
 use base::clock;
 use base::lock::{Mutex, MutexGuard, Rank};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 use structures::KeyHash;
 use structures::Lines;
+use values::OpaqueType;
 use values::fragment::Position;
 
 /// Bucket chains a walk visits before it lets a shard go.
@@ -97,6 +99,13 @@ impl Keyspace {
     /// Lets the shards, which are empty, know from now on which keys each slot has.
     pub fn know_slots(&self) {
         self.each_shard(|_, shard| shard.know_slots());
+    }
+
+    /// The number of keys of each opaque type, in all databases. O(shards).
+    pub fn opaque_keys(&self) -> BTreeMap<OpaqueType, u64> {
+        let mut totals = BTreeMap::new();
+        self.each_shard(|_, shard| shard.dbs().for_each(|(_, db)| db.opaque.add_to(&mut totals)));
+        totals
     }
 
     /// The number of keys of `db`, and how many of them have an expiry. O(shards).

@@ -1,9 +1,9 @@
 //! Counts of the keys with opaque values, by type, so that INFO does not have to scan the keyspace.
 //!
-//! Invariant: the counts of a [`Db`](crate::Db) match its table. No command changes an opaque value in place,
+//! Invariant: the counts of a database match its table. No command changes an opaque value in place,
 //! so the counts change only when an entry is inserted or removed.
 
-use crate::{Entry, Keyspace};
+use crate::Entry;
 use std::collections::BTreeMap;
 use structures::ValueRef;
 use values::{Object, OpaqueType};
@@ -29,6 +29,13 @@ impl OpaqueCounts {
         }
     }
 
+    /// Adds the counts to `totals`.
+    pub(crate) fn add_to(&self, totals: &mut BTreeMap<OpaqueType, u64>) {
+        for (value_type, count) in &self.0 {
+            *totals.entry(*value_type).or_default() += count;
+        }
+    }
+
     #[cold]
     fn increment(&mut self, value_type: OpaqueType) {
         *self.0.entry(value_type).or_default() += 1;
@@ -44,18 +51,5 @@ impl OpaqueCounts {
                 self.0.remove(&value.value_type());
             }
         }
-    }
-}
-
-impl Keyspace {
-    /// The number of keys of each opaque type, in all databases. O(shards).
-    pub fn opaque_keys(&self) -> BTreeMap<OpaqueType, u64> {
-        let mut totals = BTreeMap::new();
-        self.each_shard(|_, shard| {
-            for (value_type, count) in shard.dbs().flat_map(|(_, db)| &db.opaque.0) {
-                *totals.entry(*value_type).or_default() += count;
-            }
-        });
-        totals
     }
 }

@@ -16,6 +16,9 @@ const LARGE_MEMBERS: u32 = 200_000;
 /// See above.
 const LARGE_BATCH: u32 = 500;
 
+/// The deadline of a reply that covers a large value, such as its digest.
+const LARGE_REPLY_MS: u64 = 120_000;
+
 /// The round of changes in which values are renamed, deleted and overwritten.
 const GONE_ROUND: u32 = 3;
 /// Microseconds for which the save rests at each key until then.
@@ -68,7 +71,7 @@ pub fn to_stock(stage: &Stage) -> Outcome {
 pub fn large_to_stock(stage: &Stage) -> Outcome {
     let debug = ["enable-debug-command yes".to_owned()];
     let from = Node::server(&stage.ours, &stage.folder.join("from"), ports::free(1)?, &debug)?;
-    let mut wire = from.wire()?;
+    let mut wire = Wire::open(from.port, LARGE_REPLY_MS, None)?;
     for number in 0..LARGE_MEMBERS / LARGE_BATCH {
         wire.pipeline(&grow(number))?;
     }
@@ -94,7 +97,7 @@ pub fn large_to_stock(stage: &Stage) -> Outcome {
     fs::create_dir_all(&folder)?;
     fs::copy(from.folder.join("dump.rdb"), folder.join("dump.rdb"))?;
     let to = Node::server(&stage.stock, &folder, ports::free(1)?, &debug)?;
-    let after = digests(&mut to.wire()?)?;
+    let after = digests(&mut Wire::open(to.port, LARGE_REPLY_MS, None)?)?;
     ensure(before == after, || format!("{before:?} was saved as {after:?} in {rounds} rounds"))
 }
 
