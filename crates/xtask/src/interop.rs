@@ -14,6 +14,7 @@ mod compare;
 mod directives;
 mod doctor;
 mod failover;
+mod forward;
 mod functions;
 mod handover;
 mod load;
@@ -80,6 +81,7 @@ const WITH_EACH_PEER: &[(&str, Play)] = &[
     ("partial-resync-of-a-stock-replica", replication::partial_resync_of_stock),
     ("partial-resync-with-a-stock-primary", replication::partial_resync_with_stock),
     ("failover-to-and-fro", handover::to_and_fro),
+    ("forward-to-a-peer-primary", forward::to_peer),
     ("stock-sentinels-fail-over-redoubt", failover::stock_sentinels),
     ("redoubt-sentinels-fail-over-stock", failover::stock_servers),
     ("planned-failover-by-peer-sentinels", failover::planned_by_peer),
