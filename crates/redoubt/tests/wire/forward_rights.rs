@@ -271,6 +271,23 @@ fn a_replica_with_a_minimal_masteruser_forwards_for_users_of_the_primary() {
 }
 
 #[test]
+fn a_switchover_disconnects_a_client_that_the_new_primary_does_not_authorize() {
+    let (old, masteruser) = (primary(&[]), ["--masteruser", "node", "--masterauth", "secret"]);
+    let definition = format!("acl setuser node on >secret {}", documented_rules("Replication"));
+    let mut sentinel = old.connect();
+    check(&mut sentinel, &[(&definition, "OK"), (APP, "OK")]);
+    check(&mut sentinel, &[("config set masteruser node masterauth secret", "OK")]);
+    let new = replica_of(&old, &masteruser);
+    check(&mut new.connect(), &[(&definition, "OK")]);
+    let (mut hello, mut app) = (old.connect(), login(&old, "app"));
+    hello.call(&["subscribe", "__sentinel__:hello"]);
+    wait_until(|| ask(&mut sentinel, "failover") == "OK", || "FAILOVER is rejected".to_owned());
+    // The client has the permission, so it must not receive the NOPERM that masteruser receives.
+    assert_eq!(String::from_utf8_lossy(&app.raw(b"SET app:k v\r\n")), "");
+    check(&mut new.connect(), &[("info replication", "role:master"), ("dbsize", "Integer(0)")]);
+}
+
+#[test]
 fn redirections_are_followed_only_within_the_cluster() {
     let nodes = cluster_with(FORWARDING);
     let (source, target) = (&nodes[2], &nodes[1]);

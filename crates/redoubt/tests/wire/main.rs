@@ -31,6 +31,7 @@ mod listening;
 mod metrics;
 mod migrate;
 mod opaque;
+mod permissions;
 mod pipelines;
 mod plan;
 mod process;
