@@ -126,6 +126,12 @@ impl<'s> Doctor<'s> {
         let well = wait::until("health", MENDED_MS, || {
             let found = self.look(ports).ok()?;
             last = format!("{found:?}");
+            // On a loaded host any command can enter the slow log. Only the finding for KEYS has a second command.
+            for finding in found.iter().filter(|finding| finding.name == "slow-commands") {
+                if let [reset] = &finding.commands[..] {
+                    self.follow(reset).ok()?;
+                }
+            }
             found.is_empty().then_some(())
         });
         well.map_err(|failure| Failure::new(format!("{failure}: {last}")))
