@@ -7,7 +7,7 @@ use base::{Millis, Offset};
 use engine::Node;
 use engine::gates::CLIENTS;
 use engine::mailbox::Message;
-use engine::stats::add;
+use engine::stats::{LoopStats, add};
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 
@@ -96,10 +96,7 @@ impl Running<'_> {
                 continue;
             };
             if count > 0 {
-                let stats = self.worker.stats();
-                add(&stats.writes, 1);
-                add(&stats.bytes_out, count as u64);
-                connection.session.info.total_out.fetch_add(count as u64, Ordering::Relaxed);
+                count_write(self.worker.stats(), connection, count as u64);
             }
             let blocked = connection.unsent() > 0;
             let (hold, may_be_over) = (connection.hold, connection.ended && !blocked);
@@ -193,4 +190,12 @@ impl Running<'_> {
             }
         }
     }
+}
+
+/// Adds a write of `bytes` to the statistics of the event loop and of the client.
+#[inline]
+fn count_write(stats: &LoopStats, connection: &Connection, bytes: u64) {
+    add(&stats.writes, 1);
+    add(&stats.bytes_out, bytes);
+    connection.session.info.total_out.fetch_add(bytes, Ordering::Relaxed);
 }
