@@ -220,25 +220,6 @@ fn wrong_rules_change_nothing_and_are_named() {
             "Error in ACL SETUSER modifier '+config|get|x': Allowing first-arg of a \
                               subcommand is not supported",
         ),
-        (&["db="], "Error in ACL SETUSER modifier 'db=': Syntax error"),
-        (&["db=1,"], "Error in ACL SETUSER modifier 'db=1,': Syntax error"),
-        (&["db+=1"], "Error in ACL SETUSER modifier 'db+=1': Syntax error"),
-        (
-            &["db=-1"],
-            "Error in ACL SETUSER modifier 'db=-1': The provided database ID is out of range",
-        ),
-        (
-            &["db=2147483648"],
-            "Error in ACL SETUSER modifier 'db=2147483648': The provided database ID is out of range",
-        ),
-        (
-            &["-vad"],
-            "Error in ACL SETUSER modifier '-vad': Unknown command or category name in ACL",
-        ),
-        (
-            &["-config.set"],
-            "Error in ACL SETUSER modifier '-config.set': Unknown command or category name in ACL",
-        ),
         (&["+debug|"], "Error in ACL SETUSER modifier '+debug|': Syntax error"),
         (&["%~"], "Error in ACL SETUSER modifier '%~': Syntax error"),
         (&["%RR~x"], "Error in ACL SETUSER modifier '%RR~x': Syntax error"),
@@ -268,6 +249,25 @@ fn wrong_rules_change_nothing_and_are_named() {
         assert_eq!(error.to_string(), expected, "{words:?}");
         assert_eq!(users.text(), before, "{words:?}");
         assert!(users.set(b"a b", &["on"], &book).is_err());
+    }
+}
+
+#[test]
+fn invalid_database_rules_and_misspelled_commands_are_errors() {
+    let (mut users, commands) = made("");
+    let book = Rulebook { commands: &commands, all_channels: false };
+    for (rules, reason) in [
+        (["db=", "db=1,", "db+=1"], "Syntax error"),
+        (
+            ["db=-1", "db=2147483648", "db=0,99999999999"],
+            "The provided database ID is out of range",
+        ),
+        (["-vad", "-config.set", "-module|lod"], "Unknown command or category name in ACL"),
+    ] {
+        for rule in rules {
+            let error = users.set(b"u", &[rule], &book).unwrap_err().to_string();
+            assert_eq!(error, format!("Error in ACL SETUSER modifier '{rule}': {reason}"));
+        }
     }
 }
 

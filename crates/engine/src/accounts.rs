@@ -5,7 +5,6 @@
 
 use crate::client::ClientInfo;
 use crate::client_line::describe;
-use crate::command::CommandTable;
 use crate::error::CommandError;
 use acl::{Commands, Context, Denial, Entry, Log, Refusal, Rulebook, User, Users};
 use base::disk::Disk;
@@ -33,10 +32,8 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// `default` alone, with the password of the settings.
-    pub fn new(table: &CommandTable, settings: Arc<Settings>) -> Accounts {
-        let commands =
-            Commands::new(table.all().iter().map(|one| (&*one.full_name, &one.command.spec)));
+    /// `default` alone, with the password of the settings. `commands` are those of the table, in its order.
+    pub fn new(commands: Commands, settings: Arc<Settings>) -> Accounts {
         let book = Rulebook { commands: &commands, all_channels: false };
         let users = Users::new(&book, &settings.requirepass.get());
         Accounts {

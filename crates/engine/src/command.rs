@@ -239,6 +239,11 @@ impl CommandTable {
         registered
     }
 
+    /// Returns the commands as ACL rules name them, with the same indexes.
+    pub fn acl_commands(&self) -> acl::Commands {
+        acl::Commands::new(self.all.iter().map(|one| (&*one.full_name, &one.command.spec)))
+    }
+
     /// The command of that name in any case.
     #[inline]
     pub fn find(&self, name: &[u8]) -> Option<&'static Registered> {

@@ -237,7 +237,7 @@ impl Node {
             clients: Clients::default(),
             loops: Loops::default(),
             notes: Notes::default(),
-            accounts: Arc::new(Accounts::new(&table, Arc::clone(&settings))),
+            accounts: Arc::new(Accounts::new(table.acl_commands(), Arc::clone(&settings))),
             waiters: Waiters::default(),
             taken: Taken::default(),
             migrate_sockets: AtomicUsize::new(0),

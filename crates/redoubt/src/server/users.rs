@@ -56,8 +56,7 @@ pub(super) fn load(
              the file counts. ACL SAVE writes all of them to the file"
         );
     }
-    // Renaming a command does not change its index, so the rules also fit the node's table.
-    let accounts = Accounts::new(&CommandTable::new(&commands::all(), &[]), Arc::clone(settings));
+    let accounts = Accounts::new(commands_of_servers(), Arc::clone(settings));
     accounts
         .load(&SystemDisk, lines)
         .map_err(|error| format!("Aborting Redoubt startup because of ACL errors: {error}"))?;
@@ -71,15 +70,9 @@ pub(super) fn load(
     Ok(Arc::new(accounts))
 }
 
+/// Renaming a command does not change its index, so the result also fits the node's table.
 fn commands_of_servers() -> Commands {
-    let mut rows = Vec::new();
-    for command in commands::all() {
-        let name = command.spec.name;
-        rows.push((name.to_owned(), &command.spec));
-        let subcommands = command.subcommands.iter();
-        rows.extend(subcommands.map(|sub| (format!("{name}|{}", sub.spec.name), &sub.spec)));
-    }
-    Commands::new(rows.iter().map(|(name, spec)| (name.as_str(), *spec)))
+    CommandTable::new(&commands::all(), &[]).acl_commands()
 }
 
 fn refused(line: &ForeignLine, word: &[u8], reason: &str) -> LoadError {
