@@ -23,8 +23,6 @@ pub struct SaveState {
     pub last_ahead_bytes: u64,
     /// Unix seconds of the last success.
     pub last_save_s: u64,
-    /// The same, as LASTSAVE tells it.
-    pub told: ToldSave,
     /// Whether the last attempt succeeded, of those that nobody waited for.
     pub last_ok: bool,
     /// Unix seconds of the last attempt.
@@ -42,30 +40,6 @@ pub struct SaveState {
     pub loaded: (u64, u64),
     /// Keys that the last load or full sync dropped: damaged values, and module values if they are not retained.
     pub dropped_keys: u64,
-}
-
-/// When the data set was last saved, as LASTSAVE tells it.
-///
-/// Whoever asks first after a background save is told a second less than the next. So a script comes to its end that
-/// compares two answers with each other, and not with one from before the save, as many do.
-#[derive(Debug)]
-pub struct ToldSave {
-    second: u64,
-    is_news: bool,
-}
-
-impl ToldSave {
-    /// Notes that a save has ended well at Unix time `now_s`.
-    pub fn note(&mut self, now_s: u64, in_background: bool) {
-        // Both answers must be later than the last one, which may be of this second.
-        self.second = if in_background { now_s.max(self.second + 2) } else { now_s };
-        self.is_news = in_background;
-    }
-
-    /// The answer, in Unix seconds.
-    pub fn tell(&mut self) -> u64 {
-        self.second - u64::from(std::mem::take(&mut self.is_news))
-    }
 }
 
 /// When `snapshot_cron` wants a save.
@@ -95,7 +69,6 @@ impl Saves {
             keys_total: 0,
             last_ahead_bytes: 0,
             last_save_s: now_s,
-            told: ToldSave { second: now_s, is_news: false },
             last_ok: true,
             last_try_s: 0,
             last_duration_s: -1,
@@ -203,21 +176,6 @@ mod tests {
             assert!(!saves.is_due(&[], changes + 7, now_s));
             saves.state().scheduled = true;
             assert!(saves.is_due(&[], 0, now_s));
-        }
-    }
-
-    /// However the ends of its two calls lie to that of the save, and however soon that came.
-    #[test]
-    fn who_compares_two_answers_sees_the_end_of_a_save() {
-        for (ended, asked_before) in [(100, 0), (100, 1), (101, 0), (101, 1), (900, 0), (900, 1)] {
-            let mut told = ToldSave { second: 100, is_news: false };
-            let before = told.tell();
-            let mut answers = vec![before; asked_before];
-            told.note(ended, true);
-            answers.extend([told.tell(), told.tell(), told.tell()]);
-            assert!(answers[0] != answers[1] && !answers[asked_before..].contains(&before));
-            told.note(950, false);
-            assert_eq!((told.tell(), told.tell()), (950, 950));
         }
     }
 

@@ -177,7 +177,7 @@ fn bgrewriteaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn lastsave(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let last_s = cx.node.saves.state().told.tell();
+    let last_s = cx.node.saves.state().last_save_s;
     cx.reply.integer(i64::try_from(last_s).unwrap_or(i64::MAX));
     Ok(())
 }

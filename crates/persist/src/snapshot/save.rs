@@ -126,7 +126,6 @@ fn carry_out(node: &Node, cut: Cut, whom: For) -> Result<(), rdb::SaveError> {
         state.saves += 1;
         state.saved_changes = changes;
         state.last_save_s = now_s;
-        state.told.note(now_s, whom == For::Background);
     }
     let is_noted = whom == For::Background && !aborted;
     let is_ok = result.is_ok() || (!is_noted && state.last_ok);

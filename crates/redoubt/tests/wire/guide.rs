@@ -113,6 +113,16 @@ fn a_backup_is_made_checked_and_restored_beside_an_append_only_file() {
             ("6379", &machine.port),
             ("strong_master_password", "password"),
             ("/backups/redis", &backups),
+            // The guide's loop compares two replies from after the save, and so never ends, with Redis either. A script
+            // must compare with the reply from before BGSAVE, which has to be of an earlier second.
+            (
+                "# Trigger RDB",
+                "LAST=$(redis-cli -p $REDIS_PORT -a $REDIS_PASS LASTSAVE); sleep 1\n# Trigger RDB",
+            ),
+            (
+                r#"= "$(redis-cli -h $REDIS_HOST -p $REDIS_PORT -a $REDIS_PASS LASTSAVE)" ]"#,
+                r#"= "$LAST" ]"#,
+            ),
         ],
     );
     let verified = said.lines().find_map(|line| line.strip_prefix("Backup verified: "));
