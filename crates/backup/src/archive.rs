@@ -1,279 +1,265 @@
-//! What a store holds of a group.
+//! The layout of the backups of one group or shard.
 //!
 //! ```text
-//! 20261224T020304.512Z/snapshot.rdb                 all data at a cut
-//! 20261224T020304.512Z/backup                       what it is; there once the snapshot is whole
-//! 20261224T020304.512Z/log-FROM-TO-TIME-SUM.aof     changes behind the cut: the stream from offset FROM to offset TO,
-//!                                                   whole requests and transactions, kept at TIME (Unix milliseconds)
-//! 20261224T020304.512Z/history-OFFSET-ID            from there on the history has another name
-//! 20261224T020304.512Z/verified                     it was restored, and what was found
+//! 20261224T020304.512Z/snapshot.rdb           the data set at one offset of the replication stream
+//! 20261224T020304.512Z/backup                 its description; written once the snapshot is complete
+//! 20261224T020304.512Z/log-FROM-TO-TIME.aof   the stream after that offset, in segments
+//! 20261224T020304.512Z/position               how far the log must reach, and until when it is complete
+//! 20261224T020304.512Z/gap-SINCE-UNTIL        an interval whose changes were received late, so their times are unknown
+//! 20261224T020304.512Z/verified               the result of the last test restore
 //! ```
 //!
-//! Offsets have 20 digits, so that names stand in the order of the stream. A backup reaches as far as its logs follow
-//! each other without a gap. Snapshots are RDB files and logs are parts of append-only files: what is here can be
-//! restored without this program.
+//! The names are the index: one listing yields the backups by time, and a second one yields the segments of a backup by offset
+//! and time. Compaction keeps that listing short. Segments may overlap, because they are ranges of the same stream.
+//!
+//! Format version 2 has no `position`, and records a new replication ID in an empty object named `history-OFFSET-ID`.
 
+use crate::segment::Segment;
 use crate::store::Store;
+use crate::time;
 use base::{Millis, Offset, RunId};
-use chrono::DateTime;
-use crc::{CRC_32_ISCSI, Crc};
-use std::collections::BTreeMap;
-use std::fmt;
-use std::io::{self, ErrorKind, Read};
+use chrono::NaiveDateTime;
+use std::{fmt, io};
 
-/// The sum of all that is kept here.
-pub(crate) static CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
-/// The longest description that is read.
-const TEXT_BYTES_MAX: u64 = 4096;
+pub(crate) const SNAPSHOT: &str = "snapshot.rdb";
+pub(crate) const DESCRIPTION: &str = "backup";
+pub(crate) const POSITION: &str = "position";
+const NAME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
+/// How often a log with a missing segment is listed: a listing that overlaps a compaction can miss segments.
+const LISTINGS_MAX: usize = 3;
 
-/// The name of a backup that was cut at `time`.
+/// The name of a backup whose snapshot was taken at `time`.
 pub(crate) fn name(time: Millis) -> String {
-    let time = i64::try_from(time.0).ok().and_then(DateTime::from_timestamp_millis);
-    time.unwrap_or_default().format("%Y%m%dT%H%M%S%.3fZ").to_string()
+    time::utc(time).format(NAME_FORMAT).to_string()
 }
 
-/// The name of a backup, or of anything else, in the store of a whole cluster; of a group there is no `shard`.
-pub(crate) fn path(shard: &str, name: &str) -> String {
-    match (shard, name) {
+/// The inverse of [`name`].
+pub(crate) fn time_of(name: &str) -> Option<Millis> {
+    let time = NaiveDateTime::parse_from_str(name, NAME_FORMAT).ok()?;
+    u64::try_from(time.and_utc().timestamp_millis()).ok().map(Millis)
+}
+
+/// Joins two parts of an object's name, either of which may be empty.
+pub(crate) fn path(directory: &str, name: &str) -> String {
+    match (directory, name) {
         ("", one) | (one, "") => one.to_owned(),
-        _ => format!("{shard}/{name}"),
+        _ => format!("{directory}/{name}"),
     }
 }
 
-/// What a snapshot is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Snapshot {
-    /// The history, and where in it the cut was.
+/// The value in the line `NAME VALUE` of a text object.
+pub(crate) fn field<'t>(text: &'t str, name: &str) -> Option<&'t str> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+}
+
+/// The numeric value in the line `NAME VALUE` of a text object.
+pub(crate) fn number(text: &str, name: &str) -> Option<u64> {
+    field(text, name)?.parse().ok()
+}
+
+/// The names of all backups, including incomplete ones, oldest first.
+pub(crate) fn names(store: &Store) -> io::Result<Vec<String>> {
+    let mut names = store.list()?.directories;
+    names.retain(|name| time_of(name).is_some());
+    Ok(names)
+}
+
+/// The newest `count` complete backups among `names`, oldest first.
+pub(crate) fn newest(store: &Store, names: &[String], count: usize) -> io::Result<Vec<Backup>> {
+    let loaded = names.iter().rev().filter_map(|name| Backup::load(store, name).transpose());
+    let mut backups = loaded.take(count).collect::<io::Result<Vec<_>>>()?;
+    backups.reverse();
+    Ok(backups)
+}
+
+/// A point in a replication stream. In a `position` object, every change before `time` is stored before `offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
     pub(crate) replid: RunId,
     pub(crate) offset: Offset,
-    /// When.
     pub(crate) time: Millis,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "history {}\noffset {}\ntime {}\n", self.replid, self.offset, self.time.0)
+    }
+}
+
+impl Position {
+    fn parse(text: &str) -> Option<Position> {
+        Some(Position {
+            replid: RunId::parse(field(text, "history")?.as_bytes())?,
+            offset: Offset(number(text, "offset")?),
+            time: Millis(number(text, "time")?),
+        })
+    }
+}
+
+/// The description of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Snapshot {
+    pub(crate) position: Position,
     pub(crate) bytes: u64,
-    pub(crate) sum: u32,
+    pub(crate) crc: u32,
 }
 
 impl fmt::Display for Snapshot {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Snapshot { replid, offset, time, bytes, sum } = self;
-        let time = time.0;
-        write!(
-            out,
-            "history {replid}\noffset {offset}\ntime {time}\nbytes {bytes}\nsum {sum:08x}\n"
-        )
+        write!(out, "{}bytes {}\nsum {:08x}\n", self.position, self.bytes, self.crc)
     }
-}
-
-/// The value of a line of a description.
-fn field<'t>(text: &'t str, name: &str) -> Option<&'t str> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
 }
 
 impl Snapshot {
-    fn parse(text: &str) -> Option<Snapshot> {
-        Some(Snapshot {
-            replid: RunId::parse(field(text, "history")?.as_bytes())?,
-            offset: Offset(field(text, "offset")?.parse().ok()?),
-            time: Millis(field(text, "time")?.parse().ok()?),
-            bytes: field(text, "bytes")?.parse().ok()?,
-            sum: u32::from_str_radix(field(text, "sum")?, 16).ok()?,
+    /// Reads the description of the backup `name`. Returns `None` if the backup is incomplete.
+    pub(crate) fn load(store: &Store, name: &str) -> io::Result<Option<Snapshot>> {
+        store.within(name).parse(DESCRIPTION, |text| {
+            let crc = u32::from_str_radix(field(text, "sum")?, 16).ok()?;
+            Some(Snapshot { position: Position::parse(text)?, bytes: number(text, "bytes")?, crc })
         })
     }
 }
 
-/// A part of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Part {
-    pub(crate) from: Offset,
-    pub(crate) to: Offset,
-    pub(crate) time: Millis,
-    pub(crate) sum: u32,
+/// An open interval in which the data set's state is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Gap {
+    pub(crate) since: Millis,
+    pub(crate) until: Millis,
 }
 
-impl fmt::Display for Part {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Part { from, to, time, sum } = self;
-        write!(out, "log-{:020}-{:020}-{}-{sum:08x}.aof", from.0, to.0, time.0)
+impl Gap {
+    /// The name of the object that records the gap.
+    pub(crate) fn name(self) -> String {
+        format!("gap-{}-{}", self.since.0, self.until.0)
+    }
+
+    fn parse(name: &str) -> Option<Gap> {
+        let (since, until) = name.strip_prefix("gap-")?.split_once('-')?;
+        Some(Gap { since: Millis(since.parse().ok()?), until: Millis(until.parse().ok()?) })
+    }
+
+    /// Sorts `gaps` and joins those that overlap.
+    pub(crate) fn merge(mut gaps: Vec<Gap>) -> Vec<Gap> {
+        gaps.sort_unstable();
+        gaps.dedup_by(|next, previous| {
+            let overlaps = next.since < previous.until;
+            if overlaps {
+                previous.until = previous.until.max(next.until);
+            }
+            overlaps
+        });
+        gaps
     }
 }
 
-impl Part {
-    fn parse(name: &str) -> Option<Part> {
-        let words = name.strip_prefix("log-")?.strip_suffix(".aof")?;
-        let mut words = words.split('-');
-        let mut number = || words.next()?.parse::<u64>().ok();
-        let (from, to, time) = (Offset(number()?), Offset(number()?), Millis(number()?));
-        let sum = u32::from_str_radix(words.next()?, 16).ok()?;
-        (words.next().is_none() && from < to).then_some(Part { from, to, time, sum })
-    }
+/// The objects of a backup's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Index {
+    /// All segments, by their first offset.
+    pub(crate) segments: Vec<Segment>,
+    pub(crate) gaps: Vec<Gap>,
+    /// The last replication ID that a `history` object names.
+    legacy_replid: Option<RunId>,
 }
 
-/// What a restore has found.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Verified {
-    pub(crate) time: Millis,
-    pub(crate) keys: u64,
-    pub(crate) digest: String,
-}
-
-impl fmt::Display for Verified {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "time {}\nkeys {}\ndigest {}\n", self.time.0, self.keys, self.digest)
-    }
-}
-
-impl Verified {
-    fn parse(text: &str) -> Option<Verified> {
-        Some(Verified {
-            time: Millis(field(text, "time")?.parse().ok()?),
-            keys: field(text, "keys")?.parse().ok()?,
-            digest: field(text, "digest")?.to_owned(),
+impl Index {
+    /// Lists the backup whose directory is `store`.
+    pub(crate) fn load(store: &Store) -> io::Result<Index> {
+        let objects = store.list()?.objects;
+        let history =
+            objects.iter().rev().find_map(|name| name.strip_prefix("history-")?.split_once('-'));
+        let mut segments: Vec<_> = objects.iter().filter_map(|name| Segment::parse(name)).collect();
+        segments.sort_unstable();
+        Ok(Index {
+            segments,
+            gaps: objects.iter().filter_map(|name| Gap::parse(name)).collect(),
+            legacy_replid: history.and_then(|(_, replid)| RunId::parse(replid.as_bytes())),
         })
     }
+
+    /// The fewest segments that cover the stream from `offset` up to the first missing byte.
+    pub(crate) fn cover(&self, mut offset: Offset) -> Vec<Segment> {
+        let (mut cover, mut rest) = (Vec::new(), &self.segments[..]);
+        loop {
+            let (candidates, later) =
+                rest.split_at(rest.partition_point(|next| next.from <= offset));
+            // Of several segments that end at the same offset, the first is the longest.
+            let furthest = candidates.iter().rev().max_by_key(|segment| segment.to);
+            let Some(&next) = furthest.filter(|segment| segment.to > offset) else { return cover };
+            cover.push(next);
+            (offset, rest) = (next.to, later);
+        }
+    }
 }
 
-/// One backup.
+/// A complete snapshot and its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Backup {
     pub(crate) name: String,
     pub(crate) snapshot: Snapshot,
-    /// The log, as far as it has no gap.
-    pub(crate) parts: Vec<Part>,
-    /// The history's name at the end of that.
-    pub(crate) replid: RunId,
-    pub(crate) verified: Option<Verified>,
-    /// Everything that belongs to it.
-    pub(crate) objects: Vec<String>,
+    /// The segments that follow the snapshot without a missing byte.
+    pub(crate) segments: Vec<Segment>,
+    /// The end of `segments`, and the last time that can be restored.
+    pub(crate) end: Position,
+    /// Where the log continues after `end`, if a segment is missing.
+    pub(crate) resumes_at: Option<Offset>,
+    pub(crate) gaps: Vec<Gap>,
 }
 
 impl Backup {
-    /// How far it reaches.
-    pub(crate) fn end(&self) -> Offset {
-        self.parts.last().map_or(self.snapshot.offset, |part| part.to)
-    }
-
-    /// Until when.
-    pub(crate) fn end_time(&self) -> Millis {
-        self.parts.last().map_or(self.snapshot.time, |part| part.time)
-    }
-
-    /// The name of one of its objects.
-    pub(crate) fn object(&self, name: impl fmt::Display) -> String {
-        format!("{}/{name}", self.name)
-    }
-}
-
-/// What a small object of a backup says; `None` if it is not there.
-fn text(store: &dyn Store, backup: &str, name: &str) -> io::Result<Option<String>> {
-    let mut text = String::new();
-    let object = store.read(&format!("{backup}/{name}"));
-    match object.and_then(|object| object.take(TEXT_BYTES_MAX).read_to_string(&mut text)) {
-        Ok(_) => Ok(Some(text)),
-        // Whoever makes backups removes old ones meanwhile.
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// What the last trial of a backup has found.
-pub(crate) fn verified(store: &dyn Store, backup: &str) -> io::Result<Option<Verified>> {
-    Ok(text(store, backup, "verified")?.and_then(|text| Verified::parse(&text)))
-}
-
-/// All backups whose snapshot is whole, the oldest first.
-pub(crate) fn backups(store: &dyn Store) -> io::Result<Vec<Backup>> {
-    let mut folders: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for object in store.list("")? {
-        if let Some((folder, name)) = object.split_once('/') {
-            folders.entry(folder.to_owned()).or_default().push(name.to_owned());
+    /// Reads the backup `name`. Returns `None` if it is incomplete or has been removed.
+    pub(crate) fn load(store: &Store, name: &str) -> io::Result<Option<Backup>> {
+        let Some(snapshot) = Snapshot::load(store, name)? else { return Ok(None) };
+        let directory = store.within(name);
+        // Read before the listing, which therefore has every segment up to this position.
+        let position = directory.parse(POSITION, Position::parse)?;
+        let mut backup = None;
+        for _ in 0..LISTINGS_MAX {
+            let listed = Backup::new(name, snapshot, position, Index::load(&directory)?);
+            if backup.insert(listed).resumes_at.is_none() {
+                break;
+            }
         }
+        Ok(backup)
     }
-    let mut backups = Vec::new();
-    for (folder, names) in folders {
-        let has = |name: &str| names.iter().any(|known| known == name);
-        let described = if has("backup") { text(store, &folder, "backup")? } else { None };
-        let Some(snapshot) = described.and_then(|text| Snapshot::parse(&text)) else { continue };
-        let verified = if has("verified") { verified(store, &folder)? } else { None };
-        backups.push(Backup {
-            parts: without_gap(&names, snapshot.offset),
-            replid: last_name(&names).unwrap_or(snapshot.replid),
-            objects: names.iter().map(|name| format!("{folder}/{name}")).collect(),
-            name: folder,
+
+    fn new(name: &str, snapshot: Snapshot, position: Option<Position>, index: Index) -> Backup {
+        let segments = index.cover(snapshot.position.offset);
+        let mut end = snapshot.position;
+        if let Some(last) = segments.last() {
+            (end.offset, end.time) = (last.to, last.time.max(end.time));
+        }
+        let later = index
+            .segments
+            .iter()
+            .map(|segment| segment.from)
+            .chain(position.map(|known| known.offset));
+        let resumes_at = later.filter(|offset| *offset > end.offset).min();
+        end.replid =
+            position.map(|known| known.replid).or(index.legacy_replid).unwrap_or(end.replid);
+        if let Some(position) = position.filter(|_| resumes_at.is_none()) {
+            end.time = end.time.max(position.time);
+        }
+        Backup {
+            name: name.to_owned(),
             snapshot,
-            verified,
-        });
-    }
-    Ok(backups)
-}
-
-/// The parts that follow each other from `offset` on. Two that begin alike are of two who wrote them: the longer one
-/// leads further.
-fn without_gap(names: &[String], offset: Offset) -> Vec<Part> {
-    let mut all: BTreeMap<Offset, Part> = BTreeMap::new();
-    for part in names.iter().filter_map(|name| Part::parse(name)) {
-        let known = all.entry(part.from).or_insert(part);
-        if known.to < part.to {
-            *known = part;
+            segments,
+            end,
+            resumes_at,
+            gaps: Gap::merge(index.gaps),
         }
     }
-    let next = |part: &Part| all.get(&part.to).copied();
-    std::iter::successors(all.get(&offset).copied(), next).collect()
-}
 
-/// The name that the history has had last.
-fn last_name(names: &[String]) -> Option<RunId> {
-    let last = names.iter().filter_map(|name| name.strip_prefix("history-")).next_back()?;
-    RunId::parse(last.split_once('-')?.1.as_bytes())
-}
-
-#[cfg(test)]
-pub(crate) mod tests {
-    use super::*;
-    use crate::store::Folder;
-
-    pub(crate) fn snapshot(offset: u64, time: u64) -> Snapshot {
-        let (offset, time) = (Offset(offset), Millis(time));
-        Snapshot { replid: RunId::zero(), offset, time, bytes: 7, sum: 0xfe }
+    /// Whether the offsets of `next` refer to the same stream as those of this backup.
+    pub(crate) fn shares_history_with(&self, next: &Backup) -> bool {
+        [next.snapshot.position.replid, next.end.replid].contains(&self.end.replid)
     }
 
-    pub(crate) fn part(from: u64, to: u64) -> Part {
-        Part { from: Offset(from), to: Offset(to), time: Millis(to * 10), sum: 0xab }
-    }
-
-    #[test]
-    fn names_sort_by_time() {
-        assert_eq!(name(Millis(1_797_638_399_987)), "20261218T235959.987Z");
-        assert_eq!(name(Millis(0)), "19700101T000000.000Z");
-    }
-
-    #[test]
-    fn a_backup_reaches_to_the_first_gap_and_is_there_once_its_snapshot_is() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Folder::new(dir.path());
-        for part in [part(10, 20), part(10, 30), part(20, 25), part(30, 40), part(41, 50)] {
-            store.put(&format!("a/{part}"), b"").unwrap();
-        }
-        assert_eq!(backups(&store).unwrap(), []);
-        store.put("a/backup", snapshot(10, 5).to_string().as_bytes()).unwrap();
-        let id = "f".repeat(40);
-        store.put(&format!("a/history-00000000000000000030-{id}"), b"").unwrap();
-        let verified = Verified { time: Millis(9), keys: 3, digest: "d".to_owned() };
-        store.put("a/verified", verified.to_string().as_bytes()).unwrap();
-        store.put("b/backup", b"history x").unwrap();
-        let found = backups(&store).unwrap();
-        assert_eq!(found.len(), 1);
-        assert_eq!(found[0].snapshot, snapshot(10, 5));
-        assert_eq!(found[0].parts, [part(10, 30), part(30, 40)]);
-        assert_eq!((found[0].end(), found[0].end_time()), (Offset(40), Millis(400)));
-        assert_eq!(found[0].replid.as_str(), id);
-        assert_eq!((found[0].verified.as_ref(), found[0].objects.len()), (Some(&verified), 8));
-    }
-
-    #[test]
-    fn names_of_strangers_are_no_parts() {
-        for name in
-            ["log-1-2-3.aof", "log-2-1-3-ab.aof", "log-1-2-3-xy.aof", "log-1-2-3-ab-4.aof", "x"]
-        {
-            assert_eq!(Part::parse(name), None, "{name}");
-        }
+    /// Describes the missing part of the log, if there is one.
+    pub(crate) fn damage(&self) -> Option<String> {
+        let (from, to, time) = (self.end.offset, self.resumes_at?, time::millis(self.end.time));
+        Some(format!(
+            "gap in the log after {time}: the segment from offset {from} to {to} is missing"
+        ))
     }
 }

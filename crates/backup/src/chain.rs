@@ -1,322 +1,256 @@
-//! One backup on its way, and the log behind it: a replica without data, which keeps what it is sent.
+//! A replica without a data set: it stores the snapshot and the stream that it receives.
 //!
-//! The machine is that of any replica ([`psync::Replica`]), so a lost connection is taken up where it was, at whichever
-//! server of the group answers. It tells the server that it has what is kept in the store, and no more: WAIT can count on
-//! it. Where the history is lost, another backup begins.
-//!
-//! A group is found through its servers. Those of a cluster's shard come and go, and some of them go to another one: there
-//! [`crate::cluster`] says whom to read from ([`Shard`]).
+//! It drives the state machine of any replica ([`psync::Replica`]), so it resumes with a partial sync at any server of the
+//! group, and it acknowledges only what is in the store. A full sync starts another backup.
 
-use crate::archive::{self, Backup, CRC, Snapshot};
-use crate::log::Log;
+use crate::archive::{self, Backup, Position, Snapshot};
+use crate::log::Arrival;
 use crate::progress::Progress;
+use crate::segment::{CRC, Checksum};
+use crate::source::Source;
 use crate::store::{Store, Upload};
 use crate::told;
 use crate::watermark::Watermark;
-use base::lock::{Mutex, Rank};
+use crate::writer::LogWriter;
 use base::{HostPort, Millis, Offset, RunId, clock};
-use crc::Digest;
 use psync::replica::{Action, Replica, ReplicaSettings, Resume};
 use std::io::{self, Write};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
-use wireclient::{Client, ClientError, Group, Way, info};
+use wireclient::{Client, ClientError, Way, info};
 
-/// Between two parts of the log: less than a second is lost with a group.
-const KEEP_EVERY: Millis = Millis(500);
-/// The longest time in which nothing else is looked at.
-const TURN: Duration = Duration::from_millis(100);
-/// How long a connection may take to come about, and a server to take what we say.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Bytes taken from the server at once.
+/// The interval between two segments, which keeps the recovery point less than a second behind.
+const UPLOAD_PERIOD: Millis = Millis(500);
+/// The interval between two queries of the server's offset.
+const QUERY_PERIOD: Millis = Millis(250);
+/// How long one step waits for the server: while the store is idle, and while an upload is about to finish.
+const STEP_TIMEOUTS: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(10)];
+/// How long a shutdown waits for changes that the server has already made.
+const DRAIN_MAX: Millis = Millis(1_000);
+/// The size of one read from the server.
 const READ_BYTES: usize = 256 << 10;
 
-/// How long a look at the cluster may take before the log is kept without.
-const LOOK_MAX: Millis = Millis(2_000);
-
-/// Where a chain reads.
-#[derive(Clone, Debug)]
-pub(crate) enum Source {
-    /// The group of this server or sentinel.
-    Group(HostPort),
-    Shard(Arc<Shard>),
-}
-
-/// What is known of a cluster's shard.
-#[derive(Debug)]
-pub(crate) struct Shard {
-    place: Mutex<Place>,
-    /// When, by the monotonic clock, somebody began to look whose slots are whose, and has noted it since: what had come by
-    /// then may be kept.
-    looked: AtomicU64,
-}
-
-/// Where a shard is.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
-    /// Its servers, the primary last.
-    pub(crate) servers: Vec<HostPort>,
-    /// The name of its history.
-    pub(crate) history: String,
-}
-
-impl Shard {
-    pub(crate) fn new(place: Place) -> Shard {
-        Shard { place: Mutex::new(Rank::Leaf, place), looked: AtomicU64::new(0) }
-    }
-
-    /// It is at `place`, as somebody knows who has begun to look at `time`.
-    pub(crate) fn note(&self, place: Place, time: Millis) {
-        *self.place.lock() = place;
-        self.looked.store(time.0, Ordering::Release);
-    }
-
-    /// What had come by then may be kept.
-    fn looked(&self, now: Millis) -> Millis {
-        let latest = Millis(now.0.saturating_sub(LOOK_MAX.0));
-        Millis(self.looked.load(Ordering::Acquire)).clamp(latest, now)
-    }
-
-    /// A connection to one of its servers. One that has gone to another shard has another history.
-    fn open(&self, way: &Way) -> Result<(HostPort, Client), String> {
-        let Place { servers, history } = self.place.lock().clone();
-        let mut reason = "nobody has its slots".to_owned();
-        for server in servers {
-            let asked = way.connect(&server, PATIENCE).and_then(|mut client| {
-                let told = client.call(&["INFO", "replication"])?;
-                Ok((client, told))
-            });
-            match asked {
-                Ok((client, told)) => {
-                    let text = told.as_text().or(told.as_error()).unwrap_or_default();
-                    if info::field(&text, "master_replid") == Some(&history) {
-                        return Ok((server, client));
-                    }
-                    reason = format!("{server} is not in step with the shard's primary");
-                }
-                Err(error) => reason = format!("{server}: {error}"),
-            }
-        }
-        Err(reason)
-    }
-}
-
-/// A snapshot that is being kept.
+/// A snapshot that is being stored.
 struct Incoming {
     name: String,
     snapshot: Snapshot,
     upload: Box<dyn Upload>,
-    digest: Digest<'static, u32>,
+    checksum: Checksum,
     progress: Progress,
 }
 
-/// What goes into the store.
+/// The backup whose log is being stored.
 struct Current {
-    /// The backup that the log belongs to.
     name: String,
-    log: Log,
+    writer: LogWriter,
+    watermark: Watermark,
+    /// The Unix time before which every change is stored.
+    recovery_point: Millis,
+    /// The offset from which the state machine resumes.
+    acknowledged: Offset,
 }
 
-/// A backup and its log.
-pub(crate) struct Chain<'s> {
-    store: &'s dyn Store,
+pub(crate) struct Chain {
+    store: Store,
     way: Way,
     source: Source,
-    /// Servers of the group, as far as they are known.
-    servers: Vec<HostPort>,
     machine: Replica,
-    client: Option<Client>,
+    connection: Option<(HostPort, Client)>,
+    /// Whether the state machine is waiting for a connection.
+    needs_connection: bool,
     incoming: Option<Incoming>,
     current: Option<Current>,
-    next_part: Millis,
-    /// When somebody had last looked at the cluster, for whom a part was kept.
-    looked: Millis,
-    told: told::Progress,
-    /// Who asks the server of the connection how far it has come.
-    watermark: Option<Watermark>,
-    /// How long, in all, there was no connection.
-    lacked: Millis,
-    /// Why there is none.
-    setback: String,
-    /// Why the store did not take the last part.
-    trouble: Option<String>,
+    next_upload: Millis,
+    next_query: Millis,
+    /// [`Source::mapped`] at the last upload.
+    mapped: Millis,
+    status: told::Progress,
+    /// The total time without a connection.
+    disconnected: Millis,
+    /// Why the last connection failed.
+    last_error: String,
 }
 
-impl<'s> Chain<'s> {
-    /// Begins with the group or shard at `source`; goes on behind `last` if that still can.
-    pub(crate) fn begin(
-        store: &'s dyn Store,
-        way: Way,
-        source: Source,
-        last: Option<&Backup>,
-    ) -> Chain<'s> {
-        let from = match &source {
-            Source::Group(from) => Some(from.clone()),
-            Source::Shard(shard) => shard.place.lock().servers.last().cloned(),
-        };
-        let from = from.unwrap_or(HostPort::new("", 0));
-        // A replica that listens nowhere: nobody is to follow it, and no sentinel to promote it.
-        let settings = ReplicaSettings { listening_port: 0, ..ReplicaSettings::default() };
-        let mut machine = Replica::new(settings);
-        let resume = last.map(|backup| Resume { replid: backup.replid, applied: backup.end() });
-        machine.follow(clock::monotonic(), from.clone(), resume);
+impl Current {
+    fn new(store: &Store, name: String, start: Offset, end: Position) -> Current {
+        let writer = LogWriter::new(store.within(&name), start, end);
+        Current {
+            name,
+            writer,
+            watermark: Watermark::new(end.time),
+            recovery_point: Millis(0),
+            acknowledged: end.offset,
+        }
+    }
+
+    /// Updates the recovery point. Of a shard it is not later than the monotonic time `released`.
+    fn advance(&mut self, released: Millis) -> Millis {
+        self.watermark.receive(self.writer.log.end());
+        let passed = self.watermark.store(self.writer.stored().offset);
+        self.recovery_point = self.recovery_point.max(passed.unwrap_or_default());
+        let waiting = clock::monotonic().since(released);
+        self.recovery_point.min(Millis(clock::unix().0.saturating_sub(waiting.0)))
+    }
+}
+
+impl Chain {
+    /// Starts reading from `source`. It continues the log of `last` if the server still has the stream after it.
+    pub(crate) fn new(store: Store, way: Way, source: Source, last: Option<&Backup>) -> Chain {
+        // Without a port it is never promoted.
+        let mut machine =
+            Replica::new(ReplicaSettings { listening_port: 0, ..ReplicaSettings::default() });
+        let resume = last.map(|last| Resume { replid: last.end.replid, applied: last.end.offset });
+        machine.follow(clock::monotonic(), source.address(), resume);
+        let current = last.map(|last| {
+            Current::new(&store, last.name.clone(), last.snapshot.position.offset, last.end)
+        });
         let name = last.map(|last| last.name.clone()).unwrap_or_default();
         Chain {
             store,
             way,
             source,
-            servers: vec![from],
             machine,
-            client: None,
+            connection: None,
+            needs_connection: false,
             incoming: None,
-            current: last
-                .map(|last| Current { name: last.name.clone(), log: Log::new(last.end()) }),
-            next_part: Millis(0),
-            looked: Millis(0),
-            told: told::Progress { name, ..told::Progress::default() },
-            watermark: None,
-            lacked: Millis(0),
-            setback: String::new(),
-            trouble: None,
+            current,
+            next_upload: Millis(0),
+            next_query: Millis(0),
+            mapped: Millis(0),
+            status: told::Progress { name, ..told::Progress::default() },
+            disconnected: Millis(0),
+            last_error: String::new(),
         }
     }
 
-    /// The backup that is whole, and how far its log is kept.
-    pub(crate) fn kept(&self) -> Option<(&str, Offset)> {
-        self.current.as_ref().map(|current| (current.name.as_str(), current.log.kept()))
+    /// The name of the complete backup and the end of its stored log. Returns `None` during a full sync.
+    pub(crate) fn stored(&self) -> Option<(&str, Offset)> {
+        let current = self.current.as_ref().filter(|_| self.incoming.is_none());
+        current.map(|current| (current.name.as_str(), current.writer.stored().offset))
     }
 
-    /// Whether there was no server to read from for `patience` in all.
-    pub(crate) fn lacks_servers(&self, patience: Millis) -> bool {
-        self.client.is_none() && self.lacked >= patience
+    /// The last connection error, once no server has been reachable for `limit` in total.
+    pub(crate) fn unreachable(&self, limit: Millis) -> Option<&str> {
+        (self.connection.is_none() && self.disconnected >= limit).then_some(&self.last_error)
     }
 
-    /// Why the last connection ended, or did not come about.
-    pub(crate) fn setback(&self) -> &str {
-        &self.setback
+    pub(crate) fn status(&self) -> &told::Progress {
+        &self.status
     }
 
-    /// The same, for who asks how it is.
-    pub(crate) fn progress(&self) -> &told::Progress {
-        &self.told
-    }
-
-    /// Does what there is to do now; waits a moment if there is nothing.
+    /// Performs the work that is due, and waits briefly for the server.
     ///
     /// # Errors
-    /// Those of the store, while a snapshot is kept. What of the log it does not take is tried again.
-    pub(crate) fn turn(&mut self) -> io::Result<()> {
+    /// If the store rejects a snapshot. Uploads of the log are retried instead.
+    pub(crate) fn step(&mut self) -> io::Result<()> {
         let now = clock::monotonic();
         if self.machine.poll_timeout().is_some_and(|at| at <= now) {
             self.machine.handle_timeout(now);
         }
+        self.upload(now)?;
         self.perform()?;
-        // What has come to a shard waits for somebody who looks at the cluster.
-        let looked = match &self.source {
-            Source::Group(_) => Millis(0),
-            Source::Shard(shard) => Millis(shard.looked.load(Ordering::Acquire)),
-        };
-        let has_much = self.current.as_ref().is_some_and(|current| current.log.has_much());
-        let is_released = looked > self.looked || has_much;
-        if now >= self.next_part || (is_released && self.trouble.is_none()) {
-            (self.next_part, self.looked) = (now + KEEP_EVERY, looked);
-            self.keep_log();
-            if let Some(watermark) = self.watermark.as_mut().filter(|_| self.machine.is_link_up()) {
-                watermark.ask(&self.way);
-            }
+        if self.needs_connection {
+            self.connect(now);
+            self.perform()?;
         }
         self.read();
-        if self.client.is_none() {
-            self.lacked = self.lacked + clock::monotonic().since(now);
+        self.perform()?;
+        if self.connection.is_none() {
+            self.disconnected = self.disconnected + clock::monotonic().since(now);
         }
         Ok(())
     }
 
-    /// Keeps what is whole of the log.
-    pub(crate) fn keep_log(&mut self) {
-        let Some(current) = &mut self.current else { return };
-        let now = clock::monotonic();
-        let by = match &self.source {
-            Source::Group(_) => now,
-            Source::Shard(shard) => shard.looked(now),
-        };
-        let time = Millis(clock::unix().0 - now.since(by).0);
-        let Some((part, bytes)) = current.log.part(by, time) else {
-            // Nothing has changed, as far as one can hear.
-            if self.machine.is_link_up() && self.trouble.is_none() {
-                let reach = current.log.reach();
-                self.note_kept(time, reach);
-            }
-            return;
-        };
-        match self.store.put(&format!("{}/{part}", current.name), bytes) {
-            Ok(()) => {
-                current.log.note(&part);
-                self.note_kept(time, part.to);
-                self.machine.applied(part.to);
-                self.trouble = None;
-            }
-            Err(error) => {
-                let text = base::reason(&error);
-                if self.trouble.as_ref() != Some(&text) {
-                    crate::complain(&format!(
-                        "the log cannot be kept, and will be tried again: {text}"
-                    ));
-                    self.trouble = Some(text);
-                }
-            }
+    /// Stores the changes that the server has made so far. With `is_retired`, another backup has taken over for good.
+    pub(crate) fn finish(mut self, is_retired: bool) -> io::Result<()> {
+        let deadline = clock::monotonic() + DRAIN_MAX;
+        self.query_offset();
+        while self.current.as_ref().is_some_and(|current| current.watermark.is_pending())
+            && clock::monotonic() < deadline
+        {
+            self.read();
+            self.perform()?;
+        }
+        self.close_log(is_retired)
+    }
+
+    fn close_log(&mut self, is_retired: bool) -> io::Result<()> {
+        let Some(mut current) = self.current.take() else { return Ok(()) };
+        let released = self.source.released(clock::monotonic());
+        current.writer.flush(released)?;
+        let recovery_point = current.advance(released);
+        current.writer.write_position(recovery_point)?;
+        if is_retired {
+            current.writer.retire();
+        }
+        Ok(())
+    }
+
+    fn query_offset(&mut self) {
+        if let Some(current) = &mut self.current {
+            current.watermark.query(&self.way);
+            current.watermark.receive(current.writer.log.end());
         }
     }
 
-    /// What had come by the Unix time `time` is kept, up to `reach`.
-    fn note_kept(&mut self, time: Millis, reach: Offset) {
-        self.told.reach = reach;
-        if let Some(asked) = self.watermark.as_mut().and_then(|watermark| watermark.pass(reach)) {
-            self.told.until = asked.min(time);
+    /// Collects a finished upload and starts the next one when it is due.
+    fn upload(&mut self, now: Millis) -> io::Result<()> {
+        let Some(current) = &mut self.current else { return Ok(()) };
+        current.writer.poll(false)?;
+        let (stored, released) = (current.writer.stored().offset, self.source.released(now));
+        if self.machine.is_link_up() && stored > current.acknowledged {
+            self.machine.applied(stored);
+            current.acknowledged = stored;
         }
+        (self.status.until, self.status.reach) = (current.advance(released), stored);
+        let is_early = self.source.mapped() > self.mapped || current.writer.log.is_large();
+        if (now >= self.next_upload && !current.writer.is_running())
+            || (is_early && current.writer.is_idle())
+        {
+            (self.next_upload, self.mapped) = (now + UPLOAD_PERIOD, self.source.mapped());
+            current.writer.start(released, self.status.until);
+        }
+        if now >= self.next_query {
+            self.next_query = now + QUERY_PERIOD;
+            self.query_offset();
+        }
+        Ok(())
     }
 
     fn perform(&mut self) -> io::Result<()> {
         while let Some(action) = self.machine.poll_action() {
-            let now = clock::monotonic();
             match action {
-                Action::Log(psync::Level::Warning, text) => crate::complain(&text),
-                Action::Connect(_) => self.connect(now),
+                Action::Log(psync::Level::Warning, text) => crate::warn(&text),
+                Action::Connect(_) => self.needs_connection = true,
                 Action::Send(bytes) => {
-                    let sent = self.client.as_mut().map(|client| client.send_raw(&bytes));
+                    let sent = self.connection.as_mut().map(|(_, client)| client.send_raw(&bytes));
                     if let Some(Err(error)) = sent {
                         self.lose(&error);
                     }
                 }
                 Action::StartSnapshot { replid, offset, length } => {
-                    self.start_snapshot(replid, offset, length)?;
+                    self.start_snapshot(replid, offset, length)?
                 }
-                Action::SnapshotBytes(bytes) => {
-                    if let Some(incoming) = &mut self.incoming {
-                        incoming.upload.write_all(&bytes)?;
-                        incoming.digest.update(&bytes);
-                        incoming.snapshot.bytes += bytes.len() as u64;
-                        incoming.progress.tell(incoming.snapshot.bytes);
-                    }
-                }
+                Action::SnapshotBytes(bytes) => self.write_snapshot(&bytes)?,
                 Action::EndSnapshot => {
                     self.end_snapshot()?;
-                    self.machine.handle_loaded(now, Ok(()));
+                    self.machine.handle_loaded(clock::monotonic(), Ok(()));
+                    self.start_stream();
                 }
                 Action::AbortSnapshot => self.incoming = None,
-                Action::Continue { replid } => self.rename_history(replid)?,
-                Action::Stream(bytes) => {
-                    if let Some(current) = &mut self.current {
-                        current.log.push(&bytes, clock::monotonic());
-                    }
+                Action::Continue { replid } => {
+                    self.current
+                        .iter_mut()
+                        .try_for_each(|current| current.writer.set_replid(replid))?;
+                    self.start_stream();
                 }
+                Action::Stream(bytes) => self.receive(&bytes),
                 Action::Disconnect { reason } => {
-                    self.setback = reason;
-                    self.disconnect();
+                    (self.last_error, self.connection, self.needs_connection) =
+                        (reason, None, false);
+                    self.current.iter_mut().for_each(|current| current.watermark.set_server(None));
                 }
-                // The machine's settings ask for no second connection.
+                // The settings request no second connection, no identity and no failover.
                 Action::ConnectForSnapshot(_)
                 | Action::SendForSnapshot(_)
                 | Action::DisconnectForSnapshot
@@ -328,58 +262,55 @@ impl<'s> Chain<'s> {
         Ok(())
     }
 
-    /// Follows a replica if there is one: it has time, and no sentinel looks for replicas of its.
+    /// Connects once everything received is stored. The stream must resume exactly at the end of the stored log: after a
+    /// failover, other bytes may follow an earlier offset.
     fn connect(&mut self, now: Millis) {
-        self.disconnect();
-        match self.find() {
-            Ok((server, client)) => {
-                (self.client, self.watermark) = (Some(client), Some(Watermark::new(server)));
-                self.machine.handle_connected(now);
-            }
-            Err(reason) => self.machine.handle_closed(now, &reason),
-        }
-    }
-
-    /// A connection to the first of the group's servers that answers; else why the last does not.
-    fn find(&mut self) -> Result<(HostPort, Client), String> {
-        if let Source::Shard(shard) = &self.source {
-            return shard.open(&self.way);
-        }
-        let mut reason = String::new();
-        for server in self.servers.clone() {
-            match Group::find(&self.way, &server, None) {
-                Ok(group) => {
-                    self.servers = group.replicas;
-                    self.servers.push(group.primary);
-                    return self.open();
-                }
-                Err(error) => reason = error,
-            }
-        }
-        Err(reason)
-    }
-
-    fn open(&self) -> Result<(HostPort, Client), String> {
-        let mut reason = String::new();
-        for server in &self.servers {
-            match self.way.connect(server, PATIENCE) {
-                Ok(client) => return Ok((server.clone(), client)),
-                Err(error) => reason = format!("{server}: {error}"),
-            }
-        }
-        Err(reason)
-    }
-
-    fn disconnect(&mut self) {
-        (self.client, self.watermark) = (None, None);
         if let Some(current) = &mut self.current {
-            current.log.forget();
+            let released = self.source.released(now);
+            if current.writer.is_idle() {
+                current.writer.start(released, Millis(0));
+            }
+            if !current.writer.is_idle() || !current.writer.log.was_received_by(released) {
+                return;
+            }
+            current.writer.log.clear();
+            let Position { replid, offset, .. } = current.writer.stored();
+            if offset != current.acknowledged {
+                current.acknowledged = offset;
+                // This requests a connection again.
+                return self.machine.follow(
+                    now,
+                    self.source.address(),
+                    Some(Resume { replid, applied: offset }),
+                );
+            }
+        }
+        self.needs_connection = false;
+        match self.source.connect(&self.way) {
+            Ok(connection) => {
+                self.connection = Some(connection);
+                self.machine.handle_connected(clock::monotonic());
+            }
+            Err(reason) => self.machine.handle_closed(clock::monotonic(), &reason),
         }
     }
 
     fn lose(&mut self, error: &ClientError) {
-        self.client = None;
+        self.connection = None;
         self.machine.handle_closed(clock::monotonic(), &error.to_string());
+    }
+
+    fn start_stream(&mut self) {
+        let server = self.connection.as_ref().map(|(server, _)| server.clone());
+        self.current.iter_mut().for_each(|current| current.watermark.set_server(server.clone()));
+        self.query_offset();
+    }
+
+    fn receive(&mut self, bytes: &[u8]) {
+        let Some(Current { writer, watermark, .. }) = &mut self.current else { return };
+        let (monotonic, unix) = (clock::monotonic(), clock::unix());
+        writer.log.push(bytes, Arrival { monotonic, unix, late_since: watermark.late_since(unix) });
+        watermark.receive(writer.log.end());
     }
 
     fn start_snapshot(
@@ -388,57 +319,71 @@ impl<'s> Chain<'s> {
         offset: Offset,
         length: Option<u64>,
     ) -> io::Result<()> {
-        // The log of the one before ends here.
-        self.keep_log();
-        self.current = None;
-        let time = clock::unix();
-        let name = archive::name(time);
-        let upload = self.store.create(&format!("{name}/snapshot.rdb"))?;
-        let snapshot = Snapshot { replid, offset, time, bytes: 0, sum: 0 };
+        let position = Position { replid, offset, time: clock::unix() };
+        let name = archive::name(position.time);
+        let (store, size_hint) =
+            (self.store.within(&name), length.or_else(|| self.estimate_size()));
+        let upload = store.create(archive::SNAPSHOT, size_hint);
         self.incoming = Some(Incoming {
+            upload: upload.map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?,
             name,
-            snapshot,
-            upload,
-            digest: CRC.digest(),
+            snapshot: Snapshot { position, bytes: 0, crc: 0 },
+            checksum: CRC.digest(),
             progress: Progress::new(length),
         });
         Ok(())
     }
 
-    fn end_snapshot(&mut self) -> io::Result<()> {
-        let Some(Incoming { name, mut snapshot, upload, digest, .. }) = self.incoming.take() else {
-            return Ok(());
-        };
-        upload.finish()?;
-        snapshot.sum = digest.finalize();
-        self.store.put(&format!("{name}/backup"), snapshot.to_string().as_bytes())?;
-        self.told.name.clone_from(&name);
-        self.current = Some(Current { name, log: Log::new(snapshot.offset) });
+    /// An upper bound for the size of a snapshot that is streamed without a length.
+    fn estimate_size(&self) -> Option<u64> {
+        let reply = self.way.ask(&self.connection.as_ref()?.0, &["INFO", "memory"]).ok()?;
+        info::number(&reply.as_text()?, "used_memory")
+            .map(|bytes| bytes.unsigned_abs().saturating_mul(2))
+    }
+
+    fn write_snapshot(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let Some(incoming) = &mut self.incoming else { return Ok(()) };
+        let failed =
+            |error| self.store.within(&incoming.name).failed("write", archive::SNAPSHOT, &error);
+        incoming.upload.write_all(bytes).map_err(failed)?;
+        incoming.checksum.update(bytes);
+        incoming.snapshot.bytes += bytes.len() as u64;
+        incoming.progress.tell(incoming.snapshot.bytes);
         Ok(())
     }
 
-    /// The group goes on with its history under another name, since another server was promoted.
-    fn rename_history(&mut self, replid: RunId) -> io::Result<()> {
-        let Some(current) = &self.current else { return Ok(()) };
-        let offset = current.log.kept().0;
-        self.store.put(&format!("{}/history-{offset:020}-{replid}", current.name), b"")
+    fn end_snapshot(&mut self) -> io::Result<()> {
+        let Some(Incoming { name, mut snapshot, upload, checksum, .. }) = self.incoming.take()
+        else {
+            return Ok(());
+        };
+        if let Err(error) = self.close_log(true) {
+            crate::warn(&format!("Failed to close the log of the previous backup: {error}"));
+        }
+        let store = self.store.within(&name);
+        upload.finish().map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?;
+        snapshot.crc = checksum.finalize();
+        store.put(archive::DESCRIPTION, snapshot.to_string().as_bytes())?;
+        self.status.name.clone_from(&name);
+        self.current =
+            Some(Current::new(&self.store, name, snapshot.position.offset, snapshot.position));
+        Ok(())
     }
 
     fn read(&mut self) {
-        // A request that is larger than that has to come whole.
-        let has_room = self.trouble.is_none()
-            || self.current.as_ref().is_none_or(|current| current.log.has_room());
-        let wants = self.machine.wants_bytes() && has_room;
-        let Some(client) = self.client.as_mut().filter(|_| wants) else {
-            thread::sleep(TURN);
-            return;
+        let writer = self.current.as_ref().map(|current| &current.writer);
+        let timeout = STEP_TIMEOUTS[usize::from(writer.is_some_and(LogWriter::is_running))];
+        // A command that is larger than the buffer's limit must still be received in full.
+        let has_room = writer.is_none_or(|writer| writer.is_idle() || !writer.log.is_full());
+        let Some((_, client)) =
+            self.connection.as_mut().filter(|_| self.machine.wants_bytes() && has_room)
+        else {
+            return thread::sleep(timeout);
         };
-        let read =
-            client.set_read_timeout(Some(TURN)).and_then(|()| client.receive_raw(READ_BYTES));
-        match read {
+        match client.set_read_timeout(Some(timeout)).and_then(|()| client.receive_raw(READ_BYTES)) {
             Ok(bytes) => {
-                self.told.heard = clock::monotonic();
-                self.machine.handle_bytes(self.told.heard, &bytes);
+                self.status.heard = clock::monotonic();
+                self.machine.handle_bytes(self.status.heard, &bytes);
             }
             Err(ClientError::TimedOut) => {}
             Err(error) => self.lose(&error),

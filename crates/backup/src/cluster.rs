@@ -7,20 +7,21 @@
 mod watcher;
 
 use crate::archive;
-use crate::chain::{Place, Shard, Source};
-use crate::complain;
 use crate::maps::{self, Line, Map};
 use crate::options::Run;
 use crate::run::{self, Job};
-use crate::store::{Store, Within};
-use crate::told::Told;
+use crate::source::{Members, Shard, Source};
+use crate::store::Store;
+use crate::warn;
 use base::{Millis, Offset, clock};
 use std::collections::{BTreeSet, VecDeque};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::Duration;
-use watcher::{Primary, Watcher};
+use watcher::Primary;
+pub(crate) use watcher::Watcher;
 use wireclient::slots::Slots;
 use wireclient::{Way, info};
 
@@ -36,16 +37,16 @@ const THIN_EVERY: Millis = Millis(60_000);
 /// # Errors
 /// One line about why nobody can say, once the patience for one backup is over.
 pub(crate) fn is_wanted(
-    store: &dyn Store,
+    store: &Store,
     way: &Way,
     options: &Run,
     stops: &AtomicBool,
 ) -> Result<bool, String> {
-    let unreadable = |error| format!("cannot read the folder: {error}");
-    if !maps::read(store).map_err(unreadable)?.is_empty() {
+    let directories = store.list().map_err(|error| error.to_string())?.directories;
+    if directories.iter().any(|name| name == maps::FOLDER) {
         return Ok(true);
     }
-    if !archive::backups(store).map_err(unreadable)?.is_empty() {
+    if directories.iter().any(|name| archive::time_of(name).is_some()) {
         return Ok(false);
     }
     let (began, mut said) = (clock::monotonic(), String::new());
@@ -61,7 +62,7 @@ pub(crate) fn is_wanted(
         };
         give_up(options, began, &reason)?;
         if reason != said {
-            complain(&reason);
+            warn(&reason);
             said = reason;
         }
         run::wait(stops, Millis(1_000));
@@ -153,45 +154,46 @@ fn assign(primaries: &[Primary], folders: &[Folder<'_>]) -> Vec<Option<usize>> {
 ///
 /// # Errors
 /// One line about why there is no backup, if there was to be one alone; or about what keeps it from beginning.
-pub(crate) fn run(
-    store: &dyn Store,
-    way: &Way,
-    options: &Run,
-    told: &Told,
-    stops: &AtomicBool,
-) -> Result<(), String> {
-    let unreadable = |error| format!("cannot read the folder: {error}");
+pub(crate) fn run(store: &Store, job: Job<'_>, stops: &AtomicBool) -> Result<(), String> {
+    let unreadable = |error: io::Error| error.to_string();
     let maps = maps::read(store).map_err(unreadable)?;
-    let names = store.list("").map_err(unreadable)?;
-    let names: BTreeSet<&str> =
-        names.iter().filter_map(|name| Some(name.split_once('/')?.0)).collect();
+    let names = store.list().map_err(unreadable)?.directories;
     let mut folders = Vec::new();
-    for name in names.into_iter().filter(|name| maps::is_shard(name)) {
-        let backups = archive::backups(&Within::new(store, name)).map_err(unreadable)?;
-        let history = backups.last().map(|last| last.replid.to_string()).unwrap_or_default();
+    for name in names.iter().filter(|name| maps::is_shard(name)) {
+        let shard = store.within(name);
+        let backups = archive::names(&shard).and_then(|names| archive::newest(&shard, &names, 1));
+        let history = backups
+            .map_err(unreadable)?
+            .pop()
+            .map(|last| last.end.replid.to_string())
+            .unwrap_or_default();
         let line = maps.last().and_then(|map| map.line(name));
         let slots = line.map(|line| line.slots.clone()).unwrap_or_default();
         let behind = line.and_then(|line| line.behind);
-        folders.push(Folder { behind, ..Folder::new(name.to_owned(), history, slots) });
+        folders.push(Folder { behind, ..Folder::new(name.clone(), history, slots) });
     }
-    told.count(&[]);
-    let watcher = Watcher::new(way, options.from.clone());
+    job.told.count(&[]);
+    let watcher = Watcher::new(job.way, job.options.from.clone());
     thread::scope(|scope| {
-        let job = Job { way, options, told };
         let mut herd =
             Herd { scope, store, job, watcher, folders, maps, looked: None, thinned: Millis(0) };
         let result = herd.follow(stops);
-        for follower in herd.folders.iter().filter_map(|folder| folder.follower.as_ref()) {
+        let followers: Vec<_> =
+            herd.folders.into_iter().filter_map(|folder| folder.follower).collect();
+        for follower in &followers {
             follower.ends.store(true, Ordering::Release);
         }
-        result
+        let join = |follower: Follower<'_>| {
+            follower.thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))
+        };
+        followers.into_iter().map(join).fold(result, Result::and)
     })
 }
 
 /// All shards, and who follows them.
 struct Herd<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
-    store: &'scope dyn Store,
+    store: &'scope Store,
     job: Job<'scope>,
     watcher: Watcher<'scope>,
     folders: Vec<Folder<'scope>>,
@@ -219,7 +221,7 @@ impl Herd<'_, '_> {
                 Err(reason) => {
                     give_up(options, heard, &reason)?;
                     if reason != said {
-                        complain(&reason);
+                        warn(&reason);
                         said = reason;
                     }
                 }
@@ -260,7 +262,7 @@ impl Herd<'_, '_> {
                 folder.history.clone_from(history);
             }
             (folder.slots, folder.open, folder.is_there) = (primary.slots, primary.open, true);
-            places.push((at, Place { servers: primary.servers, history: folder.history.clone() }));
+            places.push((at, Members { servers: primary.servers, replid: folder.history.clone() }));
         }
         let is_whole = self.note(time)?;
         for (at, place) in places {
@@ -312,10 +314,10 @@ impl Herd<'_, '_> {
     }
 
     /// Tells who follows a shard where that is, as somebody knows who began to look `now`.
-    fn tend(&mut self, at: usize, place: Place, now: Millis) {
+    fn tend(&mut self, at: usize, place: Members, now: Millis) {
         let folder = &mut self.folders[at];
         if let Some(follower) = &folder.follower {
-            return follower.shard.note(place, now);
+            return follower.shard.update(place, now);
         }
         if folder.rests_until > now {
             return;
@@ -325,7 +327,7 @@ impl Herd<'_, '_> {
         let (source, stops) = (Source::Shard(Arc::clone(&shard)), Arc::clone(&ends));
         let thread = self
             .scope
-            .spawn(move || run::follow(&Within::new(store, &name), &name, &source, &job, &stops));
+            .spawn(move || run::follow(&store.within(&name), &name, &source, job, &stops));
         folder.follower = Some(Follower { shard, ends, thread });
     }
 
@@ -346,7 +348,7 @@ impl Herd<'_, '_> {
             if self.job.options.once.is_some() {
                 return Err(text);
             }
-            complain(&format!("{}: {text}", folder.name));
+            warn(&format!("{}: {text}", folder.name));
             folder.rests_until = clock::monotonic() + RETRY;
         }
         Ok(())
@@ -361,24 +363,19 @@ impl Herd<'_, '_> {
         self.thinned = now;
         let since = Millis(clock::unix().0.saturating_sub(self.job.options.keep.0));
         let old = self.maps.len() - maps::needed(&self.maps, since).len();
-        let mut names: Vec<String> = self.maps.drain(..old).map(|map| map.object()).collect();
-        let (store, maps) = (self.store, &self.maps);
-        self.folders.retain(|folder| {
-            let is_needed = maps.iter().any(|map| map.line(&folder.name).is_some());
-            if is_needed || folder.is_there || folder.follower.is_some() {
-                return true;
-            }
-            match store.list(&folder.name) {
-                Ok(objects) => names.extend(objects),
-                Err(_) => return true,
-            }
-            false
-        });
-        for name in names {
-            if let Err(error) = store.remove(&name) {
-                complain(&format!("{name} cannot be removed: {}", base::reason(&error)));
-            }
+        let (store, needed) = (self.store, self.maps.get(old..).unwrap_or_default());
+        let failed = |error: io::Error| warn(&format!("Failed to remove old backups: {error}"));
+        if store.remove(self.maps.iter().take(old).map(Map::object)).map_err(failed).is_err() {
+            return;
         }
+        self.folders.retain(|folder| {
+            let is_needed = needed.iter().any(|map| map.line(&folder.name).is_some());
+            is_needed
+                || folder.is_there
+                || folder.follower.is_some()
+                || store.clear(&folder.name).map_err(failed).is_err()
+        });
+        self.maps.drain(..old);
     }
 }
 

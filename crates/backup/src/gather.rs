@@ -1,87 +1,190 @@
-//! Backups into servers that run: that of a group, or of a cluster one shard after the other. Memory and disk hold one
-//! shard at a time.
+//! Restores into running servers, from a group's backup, from the shards of a cluster's backup, or from RDB files.
+//!
+//! Memory and disk hold one source at a time.
 
-use crate::archive::{Backup, Part};
 use crate::maps::{self, Map, Take};
+use crate::scratch::ScratchServer;
+use crate::search::{self, Pattern};
+use crate::selection::Selection;
 use crate::servers::Servers;
-use crate::store::{Store, Within};
-use crate::trial::Trial;
-use crate::{NO_BACKUP, Scratch, restore, time};
+use crate::store::Store;
+use crate::time::{self, Moment};
 use base::Millis;
-use keyspace::first_stage;
 use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsString;
 
-/// One backup, and what of it is taken.
-pub(crate) struct Source<'b> {
-    shard: &'b str,
-    backup: &'b Backup,
-    parts: &'b [Part],
-    /// Everything, of a group.
-    take: Option<Take>,
+/// A command that a client has sent to all shards reaches them within this time.
+const BROADCAST_MAX: Millis = Millis(60_000);
+
+/// The state that a restore is asked for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Goal {
+    /// The latest state if absent.
+    pub(crate) time: Option<Moment>,
+    /// Stop before the last command that matches, up to `time`.
+    pub(crate) before: Option<Pattern>,
 }
 
-/// What leads to `until`. `shards` are the backups of each; those of a group stand under no name.
-///
-/// # Errors
-/// If something is lacking of that time.
-pub(crate) fn sources<'b>(
-    maps: &[Map],
-    shards: &'b BTreeMap<&'b str, Vec<Backup>>,
-    until: Millis,
-) -> Result<Vec<Source<'b>>, String> {
-    let source = |shard: &str, until, take| {
-        let (shard, backups) = shards.get_key_value(shard)?;
-        let (backup, parts) = restore::choose(backups, until)?;
-        Some(Source { shard, backup, parts, take })
+/// Data to restore.
+pub(crate) enum Source {
+    /// A backup, with the slots to take from it if it is a shard's.
+    Backup(Box<Selection>, Option<Take>),
+    /// An RDB file, by its path or URL.
+    File(OsString),
+}
+
+impl Source {
+    fn load(&self) -> Result<(ScratchServer, Option<&Take>), String> {
+        Ok(match self {
+            Source::Backup(selection, take) => {
+                (ScratchServer::restore(selection, &env::temp_dir())?, take.as_ref())
+            }
+            Source::File(address) => (ScratchServer::import(address, &env::temp_dir())?, None),
+        })
+    }
+}
+
+fn unreachable(moment: Moment, reason: &str) -> String {
+    format!(
+        "cannot restore the state of {}: {reason}; see `redoubt backup list`",
+        time::millis(moment.last)
+    )
+}
+
+/// Selects the state of a group, or of one shard, that `goal` describes.
+pub(crate) fn select(store: &Store, goal: &Goal) -> Result<Selection, String> {
+    if let Some(pattern) = &goal.before {
+        let found = search::last(store, pattern, goal.time)?.ok_or_else(|| pattern.not_found())?;
+        crate::print(&format!("Restoring to just before {}\n", found.line));
+        return Ok(found.selection);
+    }
+    let Some(moment) = goal.time else {
+        return Selection::latest(store)?.ok_or_else(|| "the store has no backup".to_owned());
     };
-    if maps.is_empty() {
-        return Ok(vec![source("", until, None).ok_or(NO_BACKUP)?]);
-    }
-    // What has moved lately is looked for at both ends: lately before the end of all, if that is asked for.
-    let ends = shards.values().flatten().map(Backup::end_time);
-    let end = ends.chain(maps.last().map(|map| map.time)).max().unwrap_or_default();
-    let takes = maps::plan(maps, until.min(end)).ok_or(NO_BACKUP)?;
-    let wanted = takes.iter().filter(|take| !take.only_absent).cloned().collect::<Vec<_>>();
-    let takes = takes.into_iter();
-    let sources: Vec<Source<'b>> =
-        takes.filter_map(|take| source(&take.folder.clone(), take.until, Some(take))).collect();
-    for take in wanted {
-        // A shard that has just got its first slots may have no backup yet; whoever had them has.
-        let has = |slot: u16| {
-            let found = sources.iter().filter_map(|source| source.take.as_ref());
-            found.into_iter().any(|found| found.slots.contains(slot))
-        };
-        if !take.slots.iter().all(has) {
-            return Err(format!("{NO_BACKUP} of {}", take.folder));
-        }
-    }
-    Ok(sources)
+    let selection = Selection::at_or_wait(store, moment)?;
+    let selection = selection.ok_or_else(|| unreachable(moment, "there is no backup that old"))?;
+    selection.shortfall.as_ref().map_or(Ok(()), |reason| Err(unreachable(moment, reason)))?;
+    Ok(selection)
 }
 
-/// Writes all of it into `servers`. If it `empties` them, that happens once the first is found good.
-///
-/// # Errors
-/// One line about what is damaged, or who does not take what.
-pub(crate) fn restore(
-    store: &dyn Store,
-    sources: &[Source<'_>],
-    mut servers: Servers,
-    mut empties: bool,
-) -> Result<String, String> {
-    let (mut count, mut end) = (0, Millis(0));
-    for Source { shard, backup, parts, take } in sources {
-        let within = Within::new(store, shard);
-        let scratch = Scratch::new(&std::env::temp_dir())?;
-        let restored = restore::restore(&within, backup, parts, &scratch.0);
-        let fields = restored.map_err(|error| error.to_string())?;
-        let mut trial = Trial::start(&scratch.0)?;
-        // Nothing is removed before there is something to put in its place.
-        if std::mem::take(&mut empties) {
-            servers.empty()?;
+/// Selects what to take from each shard of a cluster for the state that `goal` describes.
+pub(crate) fn select_shards(
+    store: &Store,
+    maps: &[Map],
+    goal: &Goal,
+) -> Result<Vec<Source>, String> {
+    let (moment, fixed) = cluster_moment(store, maps, goal)?;
+    let takes = maps::plan(maps, moment.last)
+        .ok_or_else(|| unreachable(moment, "there is no backup that old"))?;
+    let (mut sources, mut missing) = (Vec::new(), Vec::new());
+    for take in takes {
+        let shard = store.within(&take.folder);
+        let selection = match fixed.get(&take.folder).filter(|_| take.until == moment.last) {
+            Some(selection) => Some(selection.clone()),
+            None if take.only_absent || goal.time.is_none() || goal.before.is_some() => {
+                Selection::at(&shard, Moment::exactly(take.until))?
+            }
+            None => Selection::at_or_wait(&shard, moment)?,
+        };
+        let is_required = !take.only_absent && goal.time.is_some() && goal.before.is_none();
+        match selection {
+            Some(Selection { shortfall: Some(reason), .. }) if is_required => {
+                return Err(unreachable(moment, &format!("for {}, {reason}", take.folder)));
+            }
+            Some(selection) => sources.push((selection, take)),
+            None if take.only_absent => {}
+            None => missing.push(take),
         }
-        count +=
-            servers.fill(&mut trial, take.as_ref(), first_stage(fields.has_cluster_databases))?;
-        end = end.max(parts.last().map_or(backup.snapshot.time, |part| part.time));
     }
-    Ok(format!("{} took {count} keys, as they were at {}\n", servers.names(), time(end)))
+    // A shard that has just received its first slots may have no backup yet; then their previous owner has the keys.
+    let is_taken = |slot: u16| sources.iter().any(|(_, take)| take.slots.contains(slot));
+    if let Some(take) = missing.iter().find(|take| !take.slots.iter().all(is_taken)) {
+        return Err(unreachable(moment, &format!("{} has no backup that old", take.folder)));
+    }
+    Ok(sources
+        .into_iter()
+        .map(|(selection, take)| Source::Backup(Box::new(selection), Some(take)))
+        .collect())
+}
+
+/// The time to restore a cluster to, and the shards whose state at that time is already determined.
+fn cluster_moment(
+    store: &Store,
+    maps: &[Map],
+    goal: &Goal,
+) -> Result<(Moment, BTreeMap<String, Selection>), String> {
+    let mut fixed = BTreeMap::new();
+    if let Some(pattern) = &goal.before {
+        let mut matches = Vec::new();
+        for shard in maps::shards(maps) {
+            matches.extend(
+                search::last(&store.within(&shard), pattern, goal.time)?
+                    .map(|found| (shard, found)),
+            );
+        }
+        let last = matches
+            .iter()
+            .map(|(_, found)| found.selection.time)
+            .max()
+            .ok_or_else(|| pattern.not_found())?;
+        matches.retain(|(_, found)| last.since(found.selection.time) <= BROADCAST_MAX);
+        let first = matches.iter().map(|(_, found)| found.selection.time).min().unwrap_or(last);
+        for (shard, found) in matches.into_iter().filter(|(_, found)| found.selection.time == first)
+        {
+            crate::print(&format!("Restoring to just before {}\n", found.line));
+            fixed.insert(shard, found.selection);
+        }
+        return Ok((Moment::exactly(first), fixed));
+    }
+    if let Some(moment) = goal.time {
+        return Ok((moment, fixed));
+    }
+    for shard in maps.last().iter().flat_map(|map| map.folders()) {
+        fixed.extend(
+            Selection::latest(&store.within(shard))?.map(|selection| (shard.to_owned(), selection)),
+        );
+    }
+    let times =
+        fixed.values().map(|selection| selection.time).chain(maps.last().map(|map| map.time));
+    Ok((Moment::exactly(times.max().unwrap_or_default()), fixed))
+}
+
+/// Writes `sources` into `servers`, and returns the message for the user. With `flush`, the servers are emptied first, but
+/// only after every source has been loaded and the servers have accepted a sample of it.
+pub(crate) fn restore(
+    sources: &[Source],
+    mut servers: Servers,
+    flush: bool,
+) -> Result<String, String> {
+    let unchanged = |error| format!("{error}\nNothing has been deleted.");
+    if flush {
+        for source in sources.iter().skip(1) {
+            let (mut scratch, take) = source.load().map_err(unchanged)?;
+            servers.probe(&mut scratch, take).map_err(unchanged)?;
+        }
+    }
+    let (evicted, mut count) = (servers.evicted_keys()?, 0);
+    for (index, source) in sources.iter().enumerate() {
+        let (mut scratch, take) = source.load()?;
+        if flush && index == 0 {
+            servers.probe(&mut scratch, take).map_err(unchanged)?;
+            servers.flush(&mut scratch)?;
+        }
+        count += servers.fill(&mut scratch, take)?;
+    }
+    let (names, evicted) = (servers.names(), servers.evicted_keys()?.saturating_sub(evicted));
+    if evicted > 0 {
+        return Err(format!(
+            "{names} evicted {evicted} keys during the restore; raise maxmemory and restore again"
+        ));
+    }
+    let times = sources.iter().filter_map(|source| match source {
+        Source::Backup(selection, _) => Some(selection.time),
+        Source::File(_) => None,
+    });
+    Ok(match times.max().map(time::seconds) {
+        Some(time) => format!("{names} took {count} keys, as they were at {time}\n"),
+        None => format!("{names} took {count} keys, from {} files\n", sources.len()),
+    })
 }

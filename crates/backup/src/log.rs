@@ -1,112 +1,123 @@
-//! The stream behind a snapshot, on its way into the store: collected, and kept at borders between requests and outside
-//! of transactions, so that every part can be the last.
+//! The part of the replication stream that has been received but not stored.
+//!
+//! It is cut into batches between commands and outside transactions, so that the log can end after any chunk.
 
-use crate::archive::{CRC, Part};
+use crate::archive::Gap;
+use crate::segment::{self, Segment};
 use aof::{Record, Records};
 use base::{Millis, Offset};
 use std::collections::VecDeque;
+use std::mem;
 
-/// Collected bytes that are kept before their time has come.
-const PART_BYTES: usize = 8 << 20;
-/// From here on nothing is taken from the server until the store has taken something.
-const PENDING_BYTES_MAX: usize = 256 << 20;
+/// A batch is uploaded early once this many bytes are buffered.
+const BATCH_BYTES: usize = 8 << 20;
+/// While an upload is in progress, the stream is not read beyond this many buffered bytes.
+const BUFFER_BYTES_MAX: usize = 128 << 20;
 
-/// What the stream says to keep its connection alive, and not of the data.
-const OF_THE_LINK: [&[u8]; 2] = [b"PING", b"REPLCONF"];
-
-/// Whether a record of the stream changes data.
-pub(crate) fn is_change(record: &Record) -> bool {
-    let Record::Request(words) = record else { return false };
-    let command = words.first().map_or(&[][..], Vec::as_slice);
-    !OF_THE_LINK.iter().any(|name| command.eq_ignore_ascii_case(name))
+/// When bytes were received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Arrival {
+    pub(crate) monotonic: Millis,
+    pub(crate) unix: Millis,
+    /// If the bytes were delayed: the Unix time after which the server produced them.
+    pub(crate) late_since: Option<Millis>,
 }
 
-/// For so long it is known what had come when.
-const KNOWN: Millis = Millis(2_500);
+/// The contents of the next segment.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Batch {
+    pub(crate) segment: Segment,
+    pub(crate) bytes: Vec<u8>,
+    /// The time and the length of each chunk.
+    pub(crate) chunks: Vec<(Millis, usize)>,
+    /// The interval in which the batch's delayed changes were made.
+    pub(crate) gap: Option<Gap>,
+}
 
-/// What has come and is not kept yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Log {
-    pending: Vec<u8>,
-    /// By when, on the monotonic clock, that had come up to which offset.
-    arrivals: VecDeque<(Millis, Offset)>,
-    /// Where in the stream that begins.
+    /// The offset of the first buffered byte.
     from: Offset,
-    /// Up to here nothing has changed that is not kept.
-    reach: Offset,
-    /// So much of it was looked at in vain: it is the beginning of something long.
-    in_vain: usize,
+    buffer: Vec<u8>,
+    /// The offsets at which the reads end, in order.
+    arrivals: VecDeque<(Offset, Arrival)>,
+    /// The time of the last chunk. Times never decrease, even if the clock is set back.
+    time: Millis,
+    /// The length of the buffer when it last held no complete command.
+    incomplete_len: usize,
 }
 
 impl Log {
-    pub(crate) fn new(from: Offset) -> Log {
-        Log { from, reach: from, ..Log::default() }
+    /// An empty buffer for the stream after `from`, which was received at `time`.
+    pub(crate) fn new(from: Offset, time: Millis) -> Log {
+        Log { from, buffer: Vec::new(), arrivals: VecDeque::new(), time, incomplete_len: 0 }
     }
 
-    /// Up to here every change is kept.
-    pub(crate) fn reach(&self) -> Offset {
-        self.reach
+    /// The offset after the last received byte.
+    pub(crate) fn end(&self) -> Offset {
+        self.from + self.buffer.len() as u64
     }
 
-    /// Up to here everything is kept.
-    pub(crate) fn kept(&self) -> Offset {
-        self.from
+    pub(crate) fn push(&mut self, bytes: &[u8], arrival: Arrival) {
+        self.buffer.extend_from_slice(bytes);
+        self.arrivals.pop_back_if(|(_, last)| *last == arrival);
+        self.arrivals.push_back((self.end(), arrival));
     }
 
-    /// Takes what has come `now`, by the monotonic clock.
-    pub(crate) fn push(&mut self, bytes: &[u8], now: Millis) {
-        self.pending.extend_from_slice(bytes);
-        self.arrivals.push_back((now, self.from + self.pending.len() as u64));
-        while self.arrivals.get(1).is_some_and(|(next, _)| *next + KNOWN <= now) {
-            self.arrivals.pop_front();
-        }
+    /// Whether every buffered byte had been received at the monotonic time `by`.
+    pub(crate) fn was_received_by(&self, by: Millis) -> bool {
+        self.arrivals.back().is_none_or(|(_, arrival)| arrival.monotonic <= by)
     }
 
-    /// Drops what is not kept; it will come again.
-    pub(crate) fn forget(&mut self) {
-        self.pending.clear();
-        self.arrivals.clear();
-        self.in_vain = 0;
+    /// Discards the buffered bytes, which the server will send again.
+    pub(crate) fn clear(&mut self) {
+        *self = Log::new(self.from, self.time);
     }
 
-    pub(crate) fn has_much(&self) -> bool {
-        self.pending.len() >= PART_BYTES.max(2 * self.in_vain)
+    /// Whether a batch should be cut early. A long command is not parsed again until the buffer has doubled.
+    pub(crate) fn is_large(&self) -> bool {
+        self.buffer.len() >= BATCH_BYTES.max(2 * self.incomplete_len)
     }
 
-    pub(crate) fn has_room(&self) -> bool {
-        self.pending.len() < PENDING_BYTES_MAX
+    pub(crate) fn is_full(&self) -> bool {
+        self.buffer.len() >= BUFFER_BYTES_MAX
     }
 
-    /// The next part to be kept, and its bytes, of what had come `by` then: that is the Unix time `time`. `None` if nothing
-    /// whole has changed.
-    pub(crate) fn part(&mut self, by: Millis, time: Millis) -> Option<(Part, &[u8])> {
-        let come = self.arrivals.partition_point(|(time, _)| *time <= by).checked_sub(1);
-        let come = come
-            .and_then(|last| self.arrivals.get(last))
-            .map_or(self.from, |last| last.1.max(self.from));
-        let come = usize::try_from(come - self.from).ok()?;
-        let mut records = Records::new(self.pending.get(..come)?, 0);
-        let mut has_changes = false;
+    /// Removes the complete commands that had been received at the monotonic time `by`.
+    pub(crate) fn cut(&mut self, by: Millis) -> Option<Batch> {
+        let mut arrivals =
+            self.arrivals.iter().take_while(|(_, arrival)| arrival.monotonic <= by).peekable();
+        let mut records = Records::new(&self.buffer[..], 0);
+        let (mut chunks, mut gap, mut len, mut has_change) = (Vec::new(), None::<Gap>, 0, false);
         while let Ok(Some(record)) = records.next_record() {
-            has_changes |= is_change(&record);
+            has_change |=
+                matches!(&record, Record::Request(arguments) if segment::is_change(arguments));
+            let end = usize::try_from(records.whole_until()).ok()?;
+            if end == len {
+                // A transaction is open.
+                continue;
+            }
+            while arrivals.next_if(|(offset, _)| *offset < self.from + end as u64).is_some() {}
+            let Some((_, arrival)) = arrivals.peek() else { break };
+            self.time = self.time.max(arrival.unix);
+            match chunks.last_mut() {
+                Some((time, chunk_len)) if *time == self.time => *chunk_len += end - len,
+                _ => chunks.push((self.time, end - len)),
+            }
+            if let Some(since) = arrival.late_since.filter(|_| has_change) {
+                gap = Some(Gap { since: gap.map_or(since, |gap| gap.since), until: self.time });
+            }
+            (len, has_change) = (end, false);
         }
-        let whole = self.pending.get(..usize::try_from(records.whole_until()).ok()?)?;
-        if whole.is_empty() || !has_changes {
-            self.reach = self.from + whole.len() as u64;
-            self.in_vain = self.pending.len();
+        self.incomplete_len = if len == 0 { self.buffer.len() } else { 0 };
+        if len == 0 {
             return None;
         }
-        let to = self.from + whole.len() as u64;
-        Some((Part { from: self.from, to, time, sum: CRC.checksum(whole) }, whole))
-    }
-
-    /// Notes that `part` is kept.
-    pub(crate) fn note(&mut self, part: &Part) {
-        let count = usize::try_from(part.to - self.from).unwrap_or(usize::MAX);
-        self.pending.drain(..count.min(self.pending.len()));
-        // Room for a moment in which much has come is given back.
-        self.pending.shrink_to(2 * PART_BYTES);
-        (self.from, self.reach, self.in_vain) = (part.to, part.to, 0);
+        let segment = Segment::new(self.from, self.from + len as u64, self.time);
+        let rest = self.buffer.split_off(len);
+        self.from = segment.to;
+        self.arrivals.retain(|(offset, _)| *offset > segment.to);
+        Some(Batch { segment, bytes: mem::replace(&mut self.buffer, rest), chunks, gap })
     }
 }
 
@@ -114,53 +125,63 @@ impl Log {
 mod tests {
     use super::*;
 
+    const CHANGE: &[u8] = b"*1\r\n$1\r\nX\r\n";
+    const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+
+    fn at(time: u64) -> Arrival {
+        Arrival { monotonic: Millis(time), unix: Millis(1000 + time), late_since: None }
+    }
+
     #[test]
-    fn parts_end_between_requests_and_outside_of_transactions() {
-        let word = |text: &str| format!("*1\r\n${}\r\n{text}\r\n", text.len());
-        let (change, multi, exec) = (word("X"), word("MULTI"), word("EXEC"));
-        let stream = [&change, &multi, &change, &exec, &change].map(String::as_str).concat();
-        let whole = [change.len(), stream.len() - change.len(), stream.len()];
-        for cut in 0..=stream.len() {
-            let mut log = Log::new(Offset(100));
-            log.push(&stream.as_bytes()[..cut], Millis(5));
-            let expected = whole.iter().rev().find(|end| **end <= cut).copied();
-            let found = log.part(Millis(5), Millis(5)).map(|(part, bytes)| (part, bytes.len()));
-            assert_eq!(found.map(|(_, len)| len), expected, "{cut}");
-            if let Some((part, len)) = found {
-                assert_eq!((part.from, part.to - part.from), (Offset(100), len as u64));
-                log.note(&part);
-            }
-            log.push(&stream.as_bytes()[cut..], Millis(6));
-            let kept = log.kept();
-            let end = log.part(Millis(6), Millis(6)).map_or(kept, |(part, _)| part.to);
-            assert_eq!(end, Offset(100 + stream.len() as u64), "{cut}");
+    fn batches_end_between_commands_and_outside_transactions() {
+        let stream =
+            [CHANGE, b"*1\r\n$5\r\nMULTI\r\n", CHANGE, b"*1\r\n$4\r\nEXEC\r\n", CHANGE].concat();
+        let boundaries = [CHANGE.len(), stream.len() - CHANGE.len(), stream.len()];
+        for received in 0..=stream.len() {
+            let mut log = Log::new(Offset(100), Millis(0));
+            log.push(&stream[..received], at(5));
+            let expected = boundaries.iter().rev().find(|end| **end <= received).copied();
+            let first = log.cut(Millis(5)).map(|batch| batch.bytes);
+            assert_eq!(first.as_ref().map(Vec::len), expected, "{received}");
+            log.push(&stream[received..], at(6));
+            let second = log.cut(Millis(6)).map(|batch| batch.bytes);
+            assert_eq!([first.unwrap_or_default(), second.unwrap_or_default()].concat(), stream);
         }
     }
 
     #[test]
-    fn what_only_keeps_the_connection_alive_waits_for_a_change() {
-        let mut log = Log::new(Offset(0));
-        log.push(
-            b"*1\r\n$4\r\nPING\r\n*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n",
-            Millis(1),
+    fn a_command_has_the_time_of_its_last_byte_and_later_ones_wait() {
+        let mut log = Log::new(Offset(0), Millis(0));
+        log.push(&[CHANGE, CHANGE, &CHANGE[..3]].concat(), at(10));
+        log.push(&CHANGE[3..], at(20));
+        log.push(CHANGE, at(30));
+        assert_eq!(log.cut(Millis(9)), None);
+        let batch = log.cut(Millis(29)).unwrap();
+        assert_eq!(batch.chunks, [(Millis(1010), 22), (Millis(1020), 11)]);
+        assert_eq!(batch.segment, Segment::new(Offset(0), Offset(33), Millis(1020)));
+        assert_eq!(log.cut(Millis(30)).unwrap().segment.from, Offset(33));
+    }
+
+    #[test]
+    fn times_do_not_decrease_when_the_clock_is_set_back() {
+        let mut log = Log::new(Offset(0), Millis(5_000));
+        log.push(CHANGE, at(10));
+        assert_eq!(log.cut(Millis(10)).unwrap().chunks, [(Millis(5_000), 11)]);
+    }
+
+    #[test]
+    fn only_delayed_changes_make_a_gap() {
+        let late = |time| Arrival { late_since: Some(Millis(500)), ..at(time) };
+        let mut log = Log::new(Offset(0), Millis(0));
+        log.push(PING, late(10));
+        log.push(CHANGE, at(20));
+        assert_eq!(log.cut(Millis(20)).unwrap().gap, None);
+        log.push(CHANGE, late(30));
+        log.push(CHANGE, late(40));
+        log.push(CHANGE, at(50));
+        assert_eq!(
+            log.cut(Millis(50)).unwrap().gap,
+            Some(Gap { since: Millis(500), until: Millis(1040) })
         );
-        assert_eq!(log.part(Millis(1), Millis(1)), None);
-        assert_eq!((log.kept(), log.reach()), (Offset(0), Offset(51)));
-        log.push(b"*1\r\n$1\r\nX\r\n", Millis(1));
-        let (part, bytes) = log.part(Millis(1), Millis(1)).unwrap();
-        assert_eq!((part.from, part.to), (Offset(0), Offset(bytes.len() as u64)));
-    }
-
-    #[test]
-    fn what_has_come_later_waits() {
-        let (mut log, change) = (Log::new(Offset(0)), b"*1\r\n$1\r\nX\r\n");
-        log.push(change, Millis(10));
-        log.push(change, Millis(20));
-        assert_eq!(log.part(Millis(9), Millis(9)), None);
-        for by in [10, 20] {
-            let (part, _) = log.part(Millis(by), Millis(7)).unwrap();
-            assert_eq!((part.to - part.from, part.time), (change.len() as u64, Millis(7)));
-            log.note(&part);
-        }
     }
 }

@@ -15,22 +15,20 @@
 //! Nothing is kept of a shard before somebody has looked whose slots are whose since it came: so the newest of these knows
 //! of every move that is in the logs.
 
-use crate::archive;
 use crate::store::Store;
+use crate::{archive, parallel};
 use base::random::Random;
 use base::{Millis, RunId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
-use std::io::{self, Read};
+use std::io;
 use wireclient::slots::Slots;
 
 /// The folder of these.
-const FOLDER: &str = "slots";
+pub(crate) const FOLDER: &str = "slots";
 /// How the folders of shards begin, and how many letters follow.
 const SHARD: &str = "shard-";
 const LETTERS: usize = 12;
-/// The longest that is read.
-const BYTES_MAX: u64 = 16 << 20;
 /// What one shard has sent to another is in the backup of both by then.
 const APART: Millis = Millis(2_000);
 
@@ -107,7 +105,7 @@ impl Map {
     }
 
     /// Keeps it.
-    pub(crate) fn put(&self, store: &dyn Store) -> io::Result<()> {
+    pub(crate) fn put(&self, store: &Store) -> io::Result<()> {
         let mut text = format!("time {} {}\n", self.time.0, self.since.0);
         for line in &self.lines {
             // Writing to a string cannot fail.
@@ -134,20 +132,22 @@ impl Map {
 }
 
 /// All that `store` has, the oldest first; none if it holds no cluster's backups.
-pub(crate) fn read(store: &dyn Store) -> io::Result<Vec<Map>> {
-    let mut maps = Vec::new();
-    for name in store.list(FOLDER)? {
-        let mut text = String::new();
-        let read =
-            store.read(&name).and_then(|object| object.take(BYTES_MAX).read_to_string(&mut text));
-        match read {
-            Ok(_) => maps.extend(Map::parse(&text)),
-            // Whoever makes backups removes old ones meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+pub(crate) fn read(store: &Store) -> io::Result<Vec<Map>> {
+    let store = store.within(FOLDER);
+    let mut names = store.list()?.objects;
+    names.retain(|name| archive::time_of(name).is_some());
+    // Retention may remove an old map after the listing.
+    Ok(parallel::map(&names, |name| store.parse(name, Map::parse))?.into_iter().flatten().collect())
+}
+
+/// The directories of all shards in `maps`; for a group, only the store itself.
+pub(crate) fn shards(maps: &[Map]) -> Vec<String> {
+    let shards: BTreeSet<&str> = maps.iter().flat_map(Map::folders).collect();
+    if shards.is_empty() {
+        vec![String::new()]
+    } else {
+        shards.into_iter().map(str::to_owned).collect()
     }
-    Ok(maps)
 }
 
 /// What a restore takes of one shard.
@@ -237,7 +237,7 @@ pub(crate) fn needed(maps: &[Map], since: Millis) -> &[Map] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Folder;
+    use crate::store::memory::Memory;
 
     fn map(time: u64, lines: &[&str]) -> Map {
         let lines = lines.iter().map(|line| Line::parse(line).unwrap()).collect();
@@ -246,8 +246,7 @@ mod tests {
 
     #[test]
     fn a_map_comes_back_as_it_was_kept() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Folder::new(dir.path());
+        let (_, store) = Memory::store();
         let kept = map(5_000, &["shard-a 0-5 7 [8] [9]", "shard-b behind-4000 8-16383", "shard-c"]);
         kept.put(&store).unwrap();
         store.put("slots/other", b"x").unwrap();

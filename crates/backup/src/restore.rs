@@ -1,239 +1,132 @@
-//! Makes a backup into files that a server starts with: an append-only file, whose base is the snapshot.
+//! Restores a backup into files that a server can start from: an append-only file whose base is the snapshot, or an RDB file.
+//!
+//! The files hold decrypted data, so they are accessible to their owner only.
 
-use crate::archive::{Backup, CRC, Part};
-use crate::log;
-use crate::store::Store;
-use aof::{Directory, Manifest, Note, Records};
-use base::Millis;
-use base::disk::{Disk, SystemDisk};
+use crate::archive::SNAPSHOT;
+use crate::replay;
+use crate::scratch::ScratchServer;
+use crate::segment::CRC;
+use crate::selection::Selection;
+use crate::time;
+use aof::{Directory, Manifest, Note};
+use base::disk::SystemDisk;
 use rdb::Fields;
-use std::fs::File;
-use std::io::{self, BufReader, Read, Write};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Stock's names, which every server has that was told no others.
+/// The default `appenddirname` and `appendfilename`.
 const DIRECTORY: &str = "appendonlydir";
 const NAME: &str = "appendonly.aof";
-/// Bytes copied at once.
-const COPY_BYTES: usize = 256 << 10;
+/// The number of bytes that are copied at once.
+const BUFFER_BYTES: usize = 256 << 10;
 
-/// Why a backup could not be restored.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RestoreError {
-    #[error("{0} is there already")]
-    Occupied(String),
-    #[error("{0} is damaged: its checksum does not match")]
-    Damaged(String),
-    #[error("cannot read {0}: {1}")]
-    Store(String, io::Error),
-    #[error("cannot write {0}: {1}")]
-    Files(String, io::Error),
+/// Restores into the directory or the RDB file `target`, and returns the message for the user.
+pub(crate) fn to_path(selection: &Selection, target: &Path) -> Result<String, String> {
+    let (shown, time) = (target.display(), time::seconds(selection.time));
+    let failed =
+        |error: io::Error| format!("cannot restore into {shown}: {}", base::reason(&error));
+    let is_rdb = target.extension().is_some_and(|extension| extension == "rdb");
+    let created = if is_rdb { target.to_owned() } else { target.join(DIRECTORY) };
+    if created.exists() {
+        return Err(format!(
+            "{} already exists; remove it or choose another target",
+            created.display()
+        ));
+    }
+    if is_rdb {
+        let parent = target
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty())
+            .unwrap_or(Path::new("."));
+        fs::create_dir_all(parent).map_err(failed)?;
+        ScratchServer::restore(selection, parent)?.save(target)?;
+        File::open(parent).and_then(|parent| parent.sync_all()).map_err(failed)?;
+        return Ok(format!("Restored the state of {time} into {shown}\n"));
+    }
+    fs::create_dir_all(target).map_err(failed)?;
+    let create = |path: &Path| {
+        File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
+    };
+    if let Err(error) = write_files(selection, target, create) {
+        // The files are incomplete, and would block another attempt.
+        let _ = fs::remove_dir_all(created);
+        return Err(failed(error));
+    }
+    Ok(format!(
+        "Restored the state of {time} into {shown}; start a server with: redoubt server --dir {shown} --appendonly yes\n"
+    ))
 }
 
-/// The backup that comes closest to `until`, and what of its log leads there.
-///
-/// That is the newest, unless its log begins late: what has changed while its snapshot was on its way is kept all at once
-/// when that is whole. Until then the log of the one before leads further.
-pub(crate) fn choose(backups: &[Backup], until: Millis) -> Option<(&Backup, &[Part])> {
-    let reaches = |backup: &Backup, parts: &[Part]| {
-        parts.last().map_or(backup.snapshot.offset, |part| part.to)
-    };
-    let mut chosen: Option<(&Backup, &[Part])> = None;
-    for backup in backups.iter().filter(|backup| backup.snapshot.time <= until) {
-        let count = backup.parts.iter().take_while(|part| part.time <= until).count();
-        let parts = backup.parts.get(..count)?;
-        let is_behind = chosen.is_some_and(|(before, leading)| {
-            // Offsets say something within one history only.
-            let is_same = [backup.snapshot.replid, backup.replid].contains(&before.replid);
-            is_same && reaches(before, leading) > reaches(backup, parts)
-        });
-        if !is_behind {
-            chosen = Some((backup, parts));
-        }
-    }
-    chosen
-}
-
-/// Writes the files into `folder`. Gives what the snapshot says of itself.
-pub(crate) fn restore(
-    store: &dyn Store,
-    backup: &Backup,
-    parts: &[Part],
-    folder: &Path,
-) -> Result<Fields, RestoreError> {
-    let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
-    let files = |error: &dyn std::fmt::Display| {
-        RestoreError::Files(folder.display().to_string(), io::Error::other(error.to_string()))
-    };
-    std::fs::create_dir_all(folder).map_err(|error| files(&error))?;
-    let directory = Directory::new(disk, folder, DIRECTORY, NAME);
-    if directory.path().exists() {
-        return Err(RestoreError::Occupied(directory.path().display().to_string()));
-    }
-    directory.make().map_err(|error| files(&error))?;
+/// Writes the append-only files into the server directory `target`. `create` opens each for reading and writing. Returns the
+/// snapshot's auxiliary fields.
+pub(crate) fn write_files(
+    selection: &Selection,
+    target: &Path,
+    mut create: impl FnMut(&Path) -> io::Result<File>,
+) -> io::Result<Fields> {
+    let directory = Directory::new(Arc::new(SystemDisk), target, DIRECTORY, NAME);
+    DirBuilder::new().mode(0o700).create(directory.path())?;
     let mut manifest = Manifest::default();
-    let base = directory.file(&manifest.next_base(NAME, true).name);
-    copy_snapshot(store, backup, &base)?;
-    let db = File::open(&base).map_err(|error| files(&error))?;
-    let (fields, _) = Fields::of_head(BufReader::new(db));
-    let db = fields.replication().map_or(0, |replication| replication.stream_db);
-    let path = directory.file(manifest.next_increment(NAME));
-    let mut file = File::create(&path).map_err(|error| files(&error))?;
-    let word = db.to_string();
-    // The stream goes on in the database in which it was at the cut.
-    let begin = format!("*2\r\n$6\r\nSELECT\r\n${}\r\n{word}\r\n", word.len());
-    file.write_all(begin.as_bytes()).map_err(|error| files(&error))?;
-    for part in parts {
-        let bytes = changes(store, backup, part)?;
-        file.write_all(&bytes).map_err(|error| files(&error))?;
-    }
-    file.sync_all().map_err(|error| files(&error))?;
-    directory.write_manifest(&manifest).map_err(|error| files(&error))?;
+    let mut base = create(&directory.file(&manifest.next_base(NAME, true).name))?;
+    copy_snapshot(selection, &mut base)?;
+    base.sync_all()?;
+    base.rewind()?;
+    let (fields, _) = Fields::of_head(BufReader::new(base));
+    let increment = create(&directory.file(manifest.next_increment(NAME)))?;
+    let mut output = BufWriter::with_capacity(BUFFER_BYTES, &increment);
+    let db = stream_db(&fields).to_string();
+    write!(output, "*2\r\n$6\r\nSELECT\r\n${}\r\n{db}\r\n", db.len())?;
+    copy_log(selection, &mut output)?;
+    output.flush()?;
+    increment.sync_all()?;
+    directory.write_manifest(&manifest).map_err(io::Error::other)?;
+    File::open(target)?.sync_all()?;
     Ok(fields)
 }
 
-fn copy_snapshot(store: &dyn Store, backup: &Backup, to: &Path) -> Result<(), RestoreError> {
-    let name = backup.object("snapshot.rdb");
-    let unreadable = |error| RestoreError::Store(name.clone(), error);
-    let unwritable = |error| RestoreError::Files(to.display().to_string(), error);
-    let mut input = store.read(&name).map_err(unreadable)?;
-    let mut file = File::create(to).map_err(unwritable)?;
-    let (mut digest, mut piece) = (CRC.digest(), vec![0; COPY_BYTES]);
-    loop {
-        let count = input.read(&mut piece).map_err(unreadable)?;
-        let Some(bytes) = piece.get(..count).filter(|bytes| !bytes.is_empty()) else { break };
-        digest.update(bytes);
-        file.write_all(bytes).map_err(unwritable)?;
-    }
-    if digest.finalize() != backup.snapshot.sum {
-        return Err(RestoreError::Damaged(name));
-    }
-    file.sync_all().map_err(unwritable)
+/// The database that the stream has selected at the snapshot's offset.
+pub(crate) fn stream_db(fields: &Fields) -> u64 {
+    fields.replication().map_or(0, |replication| replication.stream_db.into())
 }
 
-/// What a part of the log changes, with a note of the time.
-fn changes(store: &dyn Store, backup: &Backup, part: &Part) -> Result<Vec<u8>, RestoreError> {
-    let name = backup.object(part);
-    let mut bytes = Vec::new();
-    let read = store.read(&name).and_then(|mut object| object.read_to_end(&mut bytes));
-    read.map_err(|error| RestoreError::Store(name.clone(), error))?;
-    if CRC.checksum(&bytes) != part.sum {
-        return Err(RestoreError::Damaged(name));
-    }
-    let mut out = Vec::with_capacity(bytes.len());
-    Note::Time(part.time.0 / 1000).write(&mut out);
-    let mut records = Records::new(&bytes[..], 0);
+fn copy_snapshot(selection: &Selection, output: &mut File) -> io::Result<()> {
+    let failed = |error| selection.store.failed("read", SNAPSHOT, &error);
+    let mut input = selection.store.read(SNAPSHOT).map_err(failed)?;
+    let (mut checksum, mut buffer) = (CRC.digest(), vec![0; BUFFER_BYTES]);
     loop {
-        let begin = records.offset();
-        let record = records.next_record();
-        let record = record.map_err(|_| RestoreError::Damaged(name.clone()))?;
-        let Some(record) = record else { return Ok(out) };
-        let range = [begin, records.offset()].map(|at| usize::try_from(at).unwrap_or(usize::MAX));
-        if log::is_change(&record) {
-            out.extend_from_slice(bytes.get(range[0]..range[1]).unwrap_or_default());
-        }
+        let count = input.read(&mut buffer).map_err(failed)?;
+        let Some(bytes) = buffer.get(..count).filter(|bytes| !bytes.is_empty()) else { break };
+        checksum.update(bytes);
+        output.write_all(bytes)?;
     }
+    if checksum.finalize() != selection.backup.snapshot.crc {
+        return Err(failed(io::Error::new(
+            ErrorKind::InvalidData,
+            "it is damaged: its checksum does not match",
+        )));
+    }
+    Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::archive::tests::{part, snapshot};
-    use crate::store::Folder;
-    use base::{Offset, RunId};
-    use std::fs;
-
-    fn backup(name: &str, time: u64, parts: Vec<Part>) -> Backup {
-        Backup {
-            name: name.to_owned(),
-            snapshot: snapshot(parts[0].from.0, time),
-            parts,
-            replid: RunId::zero(),
-            verified: None,
-            objects: Vec::new(),
+/// Copies the changes, with an annotation for each second as `aof-timestamp-enabled` writes it.
+fn copy_log(selection: &Selection, output: &mut impl Write) -> io::Result<()> {
+    let Selection { store, backup, end, time, .. } = selection;
+    let (mut second, mut is_past) = (0, false);
+    replay::read(store, &backup.segments, backup.snapshot.position.offset..*end, |chunk| {
+        is_past |= chunk.time > *time;
+        if is_past {
+            return Ok(());
         }
-    }
-
-    #[test]
-    fn the_newest_backup_before_a_time_leads_there() {
-        let all = [
-            backup("a", 100, vec![part(10, 20), part(20, 30)]),
-            backup("b", 250, vec![part(25, 26), part(26, 90)]),
-        ];
-        let chosen = |until| {
-            let chosen = choose(&all, Millis(until));
-            chosen.map(|(backup, parts)| (backup.name.as_str(), parts.len()))
-        };
-        assert_eq!(chosen(99), None);
-        assert_eq!(chosen(100), Some(("a", 0)));
-        assert_eq!(chosen(249), Some(("a", 1)));
-        assert_eq!(chosen(250), Some(("b", 0)));
-        assert_eq!(chosen(u64::MAX), Some(("b", 2)));
-    }
-
-    /// The second one was cut at 200, and whole at 450.
-    #[test]
-    fn while_a_snapshot_is_on_its_way_the_log_before_it_leads_further() {
-        let mut all = [
-            backup("a", 100, vec![part(10, 21), part(21, 35), part(35, 44)]),
-            backup("b", 200, vec![part(20, 45), part(45, 60)]),
-        ];
-        let chosen = |all: &[Backup], until| {
-            let chosen = choose(all, Millis(until));
-            chosen.map(|(backup, parts)| (backup.name.clone(), parts.len()))
-        };
-        for (until, name, parts) in [
-            (199, "a", 0),
-            (200, "b", 0),
-            (210, "a", 1),
-            (449, "a", 3),
-            (450, "b", 1),
-            (999, "b", 2),
-        ] {
-            assert_eq!(chosen(&all, until), Some((name.to_owned(), parts)), "{until}");
-        }
-        let parts = std::mem::take(&mut all[1].parts);
-        assert_eq!(chosen(&all, 999), Some(("a".to_owned(), 3)), "it is whole, and has no log yet");
-        // What a server had that was not elected is no longer part of the history.
-        let other = RunId::parse(&[b'f'; 40]).unwrap();
-        all[1] = Backup { parts, replid: other, ..all[1].clone() };
-        all[1].snapshot.replid = all[1].replid;
-        assert_eq!(chosen(&all, 449), Some(("b".to_owned(), 0)));
-    }
-
-    #[test]
-    fn files_hold_the_snapshot_and_the_changes_alone() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Folder::new(&dir.path().join("store"));
-        // Nothing in it, and the stream stands in database 3.
-        let rdb = b"REDIS0010\xfa\x0erepl-stream-db\x013\xfa\x07repl-id\x28aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\
-                    \xfa\x0brepl-offset\x0210\xff\0\0\0\0\0\0\0\0";
-        let log = "*1\r\n$4\r\nPING\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n*3\r\n$8\r\nreplconf\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
-        let to = Offset(10 + log.len() as u64);
-        let sum = CRC.checksum(log.as_bytes());
-        let part = Part { from: Offset(10), to, time: Millis(5_900), sum };
-        let mut backup = backup("a", 100, vec![part]);
-        backup.snapshot.sum = CRC.checksum(rdb);
-        store.put("a/snapshot.rdb", rdb).unwrap();
-        store.put(&backup.object(part), log.as_bytes()).unwrap();
-        let folder = dir.path().join("files");
-        restore(&store, &backup, &backup.parts, &folder).unwrap();
-        let read = |name: &str| fs::read(folder.join("appendonlydir").join(name)).unwrap();
-        assert_eq!(read("appendonly.aof.1.base.rdb"), rdb);
-        let expected =
-            "*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n#TS:5\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
-        assert_eq!(String::from_utf8(read("appendonly.aof.1.incr.aof")).unwrap(), expected);
-        let manifest = String::from_utf8(read("appendonly.aof.manifest")).unwrap();
-        assert!(
-            manifest.starts_with("file appendonly.aof.1.base.rdb seq 1 type b\n"),
-            "{manifest}"
-        );
-        // What is there is left alone, and what is damaged is told.
-        let again = restore(&store, &backup, &backup.parts, &folder).unwrap_err();
-        assert!(again.to_string().ends_with("is there already"), "{again}");
-        store.put(&backup.object(part), &log.as_bytes()[1..]).unwrap();
-        let damaged = restore(&store, &backup, &backup.parts, &dir.path().join("other"));
-        assert!(damaged.unwrap_err().to_string().contains("is damaged"));
-    }
+        chunk.commands(|command| {
+            if std::mem::replace(&mut second, chunk.time.0 / 1000) != second {
+                let mut annotation = Vec::new();
+                Note::Time(second).write(&mut annotation);
+                output.write_all(&annotation)?;
+            }
+            output.write_all(command.bytes)
+        })
+    })
 }

@@ -5,13 +5,15 @@
 //! written stays if something fails, and is written again the next time.
 
 use crate::maps::Take;
-use crate::trial::{Key, Trial};
+use crate::scratch::{Key, ScratchServer};
+use crate::source;
 use base::{HostPort, Millis, clock};
 use keyspace::{SLOT_COUNT, Slot};
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 use wireclient::slots::has_moved;
-use wireclient::{Client, ClientError, Group, Way, member};
+use wireclient::{Client, ClientError, Way, info, member};
 
 /// How long a server may take to answer.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -20,7 +22,12 @@ const MOVE_MS_MAX: u64 = 60_000;
 /// Between two looks whether it has.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// They.
+/// The RDB type of a module's value.
+const MODULE_TYPE: u8 = 7;
+/// The time to live of a probe's key, in case this process does not get to delete it.
+const PROBE_TTL_MS: &[u8] = b"10000";
+
+/// The primaries of a group or cluster.
 pub(crate) struct Servers {
     way: Way,
     from: HostPort,
@@ -46,6 +53,10 @@ impl Primary {
         format!("{}: {error}", self.address)
     }
 
+    fn refused_key(&self, key: &[u8], text: &str) -> String {
+        format!("{} rejects the value of the key \"{}\": {text}", self.address, key.escape_ascii())
+    }
+
     fn refused(&self, what: &[u8], text: &str) -> String {
         format!("{} refuses {}: {text}", self.address, what.escape_ascii())
     }
@@ -60,7 +71,7 @@ impl Servers {
         let (addresses, owners) = match way.ask(&from, &["CLUSTER", "NODES"]) {
             Ok(told) => served(&told.as_text().unwrap_or_default(), &from)?,
             // It is in no cluster, or a sentinel.
-            Err(_) => (vec![Group::find(&way, &from, None)?.primary], Vec::new()),
+            Err(_) => (vec![source::find_group(&way, &from)?.primary], Vec::new()),
         };
         let connect = |address: HostPort| {
             let client = way.connect(&address, PATIENCE);
@@ -81,70 +92,141 @@ impl Servers {
         self.primaries.iter_mut().try_for_each(|primary| primary.tell(words))
     }
 
-    /// Removes all data and functions.
-    ///
-    /// # Errors
-    /// One line about who does not.
-    pub(crate) fn empty(&mut self) -> Result<(), String> {
-        self.tell(&[b"FLUSHALL", b"ASYNC"])?;
+    /// The total number of keys that the primaries have evicted. A user without INFO sees none.
+    pub(crate) fn evicted_keys(&mut self) -> Result<u64, String> {
+        let evicted = |primary: &mut Primary| {
+            let reply =
+                primary.client.call(&["INFO", "stats"]).map_err(|error| primary.lost(&error))?;
+            Ok(info::number(&reply.as_text().unwrap_or_default(), "evicted_keys")
+                .unwrap_or(0)
+                .unsigned_abs())
+        };
+        self.primaries.iter_mut().map(evicted).sum()
+    }
+
+    /// Checks that the servers accept every database and every kind of value in `scratch`, by restoring one value of each
+    /// kind under a temporary name.
+    pub(crate) fn probe(
+        &mut self,
+        scratch: &mut ScratchServer,
+        part: Option<&Take>,
+    ) -> Result<(), String> {
+        let mut probed = BTreeSet::new();
+        self.scan(scratch, part, |servers, scratch, keys| {
+            scratch.dump(keys, |key, payload, _| {
+                // The first byte is the type. For a module's type, the 9 bytes after it identify the module.
+                let kind = payload
+                    .get(..if payload.first() == Some(&MODULE_TYPE) { 10 } else { 1 })
+                    .unwrap_or_default();
+                if !probed.insert(kind.to_vec()) {
+                    return Ok(());
+                }
+                let name = [&key[..], b":redoubt-restore-probe"].concat();
+                let owner = servers.owner(&name);
+                let primary = &mut servers.primaries[owner];
+                let reply = primary.client.call(&[&b"RESTORE"[..], &name, PROBE_TTL_MS, payload]);
+                match reply.map_err(|error| primary.lost(&error))?.as_error() {
+                    None => primary.tell(&[b"DEL", &name]),
+                    // The flush makes room.
+                    Some(text) if text.starts_with("OOM") || has_moved(text.as_bytes()) => Ok(()),
+                    Some(text) => Err(primary.refused_key(&key, &text)),
+                }
+            })
+        })
+    }
+
+    /// Removes all keys, and replaces the function libraries with those of `scratch`.
+    pub(crate) fn flush(&mut self, scratch: &mut ScratchServer) -> Result<(), String> {
+        for primary in &mut self.primaries {
+            let indexes =
+                primary.client.call(&["FT._LIST"]).map_err(|error| primary.lost(&error))?;
+            if indexes.as_array().is_some_and(|indexes| !indexes.is_empty()) {
+                return Err(format!(
+                    "{} has search indexes, which --flush would delete and a restore cannot recreate; drop them, or \
+                     omit --flush. Nothing has been deleted.",
+                    primary.address
+                ));
+            }
+        }
+        // This is atomic, so it comes first: a server that rejects the libraries keeps its data. A full server rejects
+        // the command as such, and gets the libraries after the flush.
+        match self.tell(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"]) {
+            Err(error) if !error.contains(": OOM") && !error.contains("already exists") => {
+                return Err(format!("{error}. Nothing has been deleted."));
+            }
+            _ => {}
+        }
+        self.tell(&[b"FLUSHALL", b"SYNC"])?;
         self.tell(&[b"FUNCTION", b"FLUSH"])
     }
 
-    /// Writes what `trial` holds, in place of keys and libraries with the same names. Gives the number of keys.
-    ///
-    /// Of a cluster's shard it is `part`. Keys that come with slots stand in the databases from `first_stage` on there, until
-    /// the slots have come, too.
-    ///
-    /// # Errors
-    /// One line about who does not take what.
+    /// Writes the keys and libraries of `scratch`, replacing those of the same names, and returns the number of keys. Of a
+    /// cluster's shard it writes only `part`.
     pub(crate) fn fill(
         &mut self,
-        trial: &mut Trial,
+        scratch: &mut ScratchServer,
         part: Option<&Take>,
-        first_stage: u32,
     ) -> Result<usize, String> {
         let only_absent = part.is_some_and(|part| part.only_absent);
         if !only_absent {
-            let functions = trial.functions()?;
-            self.tell(&[b"FUNCTION", b"RESTORE", &functions, b"REPLACE"])?;
+            self.tell(&[b"FUNCTION", b"RESTORE", &scratch.functions()?, b"REPLACE"])?;
         }
         let mut count = 0;
-        trial.scan(|trial, db, mut keys| {
-            let db = db.checked_sub(first_stage).filter(|_| part.is_some()).unwrap_or(db);
-            if db != self.db {
-                self.select(db)?;
-            }
-            keys.retain(|key| part.is_none_or(|part| part.slots.contains(Slot::of(key).0)));
-            count += self.write_all(trial, keys, only_absent)?;
+        self.scan(scratch, part, |servers, scratch, keys| {
+            count += servers.write_all(scratch, keys, only_absent)?;
             Ok(())
         })?;
         Ok(count)
     }
 
+    /// Visits the keys of `part` in batches, with their database selected on the servers.
+    fn scan(
+        &mut self,
+        scratch: &mut ScratchServer,
+        part: Option<&Take>,
+        mut visit: impl FnMut(&mut Servers, &mut ScratchServer, Vec<Key>) -> Result<(), String>,
+    ) -> Result<(), String> {
+        scratch.scan(|scratch, db, mut keys| {
+            // A shard stages the keys of slots that it is importing in databases of their own.
+            let db = db.checked_sub(scratch.first_stage).filter(|_| part.is_some()).unwrap_or(db);
+            if db != self.db {
+                self.select(db)?;
+            }
+            keys.retain(|key| part.is_none_or(|part| part.slots.contains(Slot::of(key).0)));
+            visit(self, scratch, keys)
+        })
+    }
+
+    /// The index of the primary that serves `key`.
+    fn owner(&self, key: &[u8]) -> usize {
+        self.owners.get(usize::from(Slot::of(key).0)).copied().unwrap_or(0)
+    }
+
     fn select(&mut self, db: u32) -> Result<(), String> {
         self.db = db;
-        self.tell(&[b"SELECT", db.to_string().as_bytes()])
+        let selected = self.tell(&[b"SELECT", db.to_string().as_bytes()]);
+        selected.map_err(|error| format!("cannot restore database {db}: {error}"))
     }
 
     /// Writes `keys`; those whose slot changes hands as soon as it has. Gives how many were taken.
     fn write_all(
         &mut self,
-        trial: &mut Trial,
+        scratch: &mut ScratchServer,
         keys: Vec<Key>,
         only_absent: bool,
     ) -> Result<usize, String> {
         let began = clock::monotonic();
-        let (mut count, mut left) = self.write(trial, keys, only_absent)?;
+        let (mut count, mut left) = self.write(scratch, keys, only_absent)?;
         while !left.is_empty() {
             if clock::monotonic().since(began) > Millis(MOVE_MS_MAX) {
-                return Err("the cluster's slots do not come to rest".to_owned());
+                return Err("Timed out waiting for slot migrations to finish".to_owned());
             }
             thread::sleep(LOOK);
             let db = self.db;
             *self = Servers::find(self.way.clone(), self.from.clone())?;
             self.select(db)?;
             let more;
-            (more, left) = self.write(trial, left, only_absent)?;
+            (more, left) = self.write(scratch, left, only_absent)?;
             count += more;
         }
         Ok(count)
@@ -153,13 +235,13 @@ impl Servers {
     /// Writes `keys`. Gives how many were taken, and those whose slot changes hands.
     fn write(
         &mut self,
-        trial: &mut Trial,
+        scratch: &mut ScratchServer,
         keys: Vec<Key>,
         only_absent: bool,
     ) -> Result<(usize, Vec<Key>), String> {
         let mut sent = vec![Vec::new(); self.primaries.len()];
-        trial.dump(keys, |key, payload, until| {
-            let owner = self.owners.get(usize::from(Slot::of(&key).0)).copied().unwrap_or(0);
+        scratch.dump(keys, |key, payload, until| {
+            let owner = self.owner(&key);
             let primary = &mut self.primaries[owner];
             let until = until.to_string();
             let words: [&[u8]; 6] =
@@ -179,7 +261,7 @@ impl Servers {
                     Some(text) if has_moved(text.as_bytes()) => {
                         moving.push(key);
                     }
-                    Some(text) => return Err(primary.refused(&key, &text)),
+                    Some(text) => return Err(primary.refused_key(&key, &text)),
                 }
             }
         }

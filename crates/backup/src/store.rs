@@ -1,251 +1,283 @@
-//! Where backups lie: objects with names, in folders that need not be made. An object is there whole or not at all, and
-//! is never changed. The place is a folder or an object store ([`cloud`]), perhaps behind a key ([`sealed`]).
+//! The store: named objects in a directory ([`directory`]) or an object store ([`cloud`]), optionally encrypted
+//! ([`encryption`]).
+//!
+//! Invariants: an object is visible only once it is complete and durable. At most one process holds the [`Lease`].
 
+mod aws;
 mod cloud;
+mod directory;
+mod encryption;
 mod http;
-mod sealed;
+mod lease;
+mod legacy;
 
 use crate::{archive, maps};
 use cloud::Cloud;
-use sealed::Sealed;
+use directory::Directory;
+use encryption::{Keys, Secret};
 use std::ffi::OsStr;
-use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
-/// What objects that are on their way are called until they are whole.
-const UNFINISHED: &str = ".part";
+/// The object that identifies the process that writes to the store.
+const LEASE: &str = "lease";
+/// The size limit of an object that is read as text.
+const TEXT_BYTES_MAX: u64 = 16 << 20;
 
-/// A place for objects.
-pub(crate) trait Store: Send + Sync {
-    /// The names of all objects in `folder`, ascending; everywhere if that has no name.
-    fn list(&self, folder: &str) -> io::Result<Vec<String>>;
+/// Storage for objects. Names are relative paths; directories exist implicitly.
+pub(crate) trait Backend: Send + Sync {
+    /// Lists the immediate children of `directory`, in any order. A directory that does not exist is empty.
+    fn list(&self, directory: &str) -> io::Result<Listing>;
 
-    /// Begins an object of unknown length.
-    fn create(&self, name: &str) -> io::Result<Box<dyn Upload>>;
+    /// Starts writing an object of at most about `size_hint` bytes, which replaces any object of that name.
+    fn create(&self, name: &str, size_hint: Option<u64>) -> io::Result<Box<dyn Upload>>;
 
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read>>;
+    /// Opens an object. Fails with `NotFound` if it does not exist.
+    fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>>;
 
-    /// Removes an object. One that is gone already is as good.
-    fn remove(&self, name: &str) -> io::Result<()>;
+    /// Removes objects, ignoring those that do not exist.
+    fn remove(&self, names: Vec<String>) -> io::Result<()>;
 
-    /// Keeps a small object.
-    fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let mut upload = self.create(name)?;
-        upload.write_all(bytes)?;
-        upload.finish()
-    }
+    /// Removes everything below `directory`, including the remains of interrupted writes.
+    fn clear(&self, directory: &str) -> io::Result<()>;
+
+    /// Acquires the lease. Fails with `ResourceBusy` if another process holds it.
+    fn lock(&self) -> io::Result<Box<dyn Lease>>;
+
+    /// Whether each request costs money.
+    fn is_metered(&self) -> bool;
 }
 
-/// The store at `place`, a folder or an address such as `s3://bucket/folder`; behind the key in a file, if one is named.
-///
-/// # Errors
-/// One line about what is lacking.
-pub(crate) fn open(place: &OsStr, key: Option<&Path>) -> Result<Box<dyn Store>, String> {
-    let store: Box<dyn Store> = match place.to_str().and_then(Cloud::open) {
-        Some(cloud) => Box::new(cloud?),
-        None => Box::new(Folder::new(Path::new(place))),
-    };
-    let cannot = |error| format!("cannot use {}: {}", place.display(), base::reason(&error));
-    let Some(file) = key else {
-        let is_sealed = Sealed::is_sealed(&*store).map_err(cannot)?;
-        let text = || format!("{} is encrypted: name its key with --key-file", place.display());
-        return if is_sealed { Err(text()) } else { Ok(store) };
-    };
-    let key = fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-    let sealed = Sealed::open(store, key.trim_ascii()).map_err(cannot)?;
-    Ok(Box::new(sealed))
-}
-
-/// A folder of a store, which is a store like any other; or all of it, if the folder has no name.
-pub(crate) struct Within<'s> {
-    store: &'s dyn Store,
-    folder: String,
-}
-
-impl<'s> Within<'s> {
-    pub(crate) fn new(store: &'s dyn Store, folder: &str) -> Within<'s> {
-        Within { store, folder: folder.to_owned() }
-    }
-
-    fn name(&self, name: &str) -> String {
-        archive::path(&self.folder, name)
-    }
-}
-
-impl Store for Within<'_> {
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let names = self.store.list(&self.name(folder))?;
-        // What stands before each: the folder, and a slash.
-        let before = self.name("x").len() - 1;
-        Ok(names.iter().filter_map(|name| name.get(before..).map(str::to_owned)).collect())
-    }
-
-    fn create(&self, name: &str) -> io::Result<Box<dyn Upload>> {
-        self.store.create(&self.name(name))
-    }
-
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read>> {
-        self.store.read(&self.name(name))
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.store.remove(&self.name(name))
-    }
-
-    fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        self.store.put(&self.name(name), bytes)
-    }
-}
-
-/// The place of the store that `place` belongs to, and the folder in it, if that is one of a cluster's shards: the key of
-/// all is that of the store.
-pub(crate) fn split(place: &OsStr) -> (&OsStr, Option<&str>) {
-    let text = place.to_str().map(|text| text.trim_end_matches('/')).unwrap_or_default();
-    let (outer, name) = text.rsplit_once('/').unwrap_or((".", text));
-    if maps::is_shard(name) { (OsStr::new(outer), Some(name)) } else { (place, None) }
-}
-
-/// An object on its way. One that is dropped before [`Upload::finish`] is not there.
+/// An object that is being written. Dropping it before [`Upload::finish`] discards it.
 pub(crate) trait Upload: Write + Send {
-    /// Makes it durable, and gives it its name.
+    /// Makes the object durable and visible.
     fn finish(self: Box<Self>) -> io::Result<()>;
 }
 
-/// A folder of this machine, or one that is mounted here.
-pub(crate) struct Folder(PathBuf);
+/// The exclusive right to add and remove backups. Dropping it releases it.
+pub(crate) trait Lease: Send + Sync {
+    /// Describes the process that has taken the lease over, if one has.
+    fn successor(&self) -> Option<String>;
+}
 
-impl Folder {
-    pub(crate) fn new(path: &Path) -> Folder {
-        Folder(path.to_path_buf())
+/// The children of a directory.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Listing {
+    pub(crate) directories: Vec<String>,
+    pub(crate) objects: Vec<String>,
+}
+
+/// A store, or a directory in it.
+#[derive(Clone)]
+pub(crate) struct Store {
+    backend: Arc<dyn Backend>,
+    keys: Option<Arc<Keys>>,
+    prefix: String,
+}
+
+/// The store that the command line names.
+#[derive(Clone, Copy)]
+pub(crate) struct Location<'a> {
+    /// A path or a URL. It may name the directory of one shard in the store of a cluster.
+    pub(crate) address: &'a OsStr,
+    pub(crate) key_file: Option<&'a Path>,
+}
+
+impl Location<'_> {
+    /// Opens the store without writing to it.
+    pub(crate) fn open(self) -> Result<Store, String> {
+        let (root, secret) = self.prepare()?;
+        let keys = Keys::load(&root, secret.as_ref()).map_err(|error| self.failed(&error))?;
+        Ok(self.with_keys(root, keys))
     }
 
-    fn add(&self, folder: &Path, names: &mut Vec<String>) -> io::Result<()> {
-        for entry in fs::read_dir(folder)? {
-            let path = entry?.path();
-            if path.is_dir() {
-                self.add(&path, names)?;
-            } else if let Ok(name) = path.strip_prefix(&self.0)
-                && path.extension().is_none_or(|ending| ending != &UNFINISHED[1..])
-            {
-                names.push(name.to_string_lossy().into_owned());
-            }
+    /// Opens the store as its only writer. With a key file, it creates the key of a new store.
+    pub(crate) fn open_exclusive(self) -> Result<(Store, Box<dyn Lease>), String> {
+        let (root, secret) = self.prepare()?;
+        secret.iter().try_for_each(Secret::refuse_empty).map_err(|error| self.failed(&error))?;
+        let lease = root.backend.lock().map_err(|error| self.failed(&error))?;
+        let keys = Keys::load_or_create(&root, secret.as_ref());
+        Ok((self.with_keys(root, keys.map_err(|error| self.failed(&error))?), lease))
+    }
+
+    /// Opens the store to record a verification, which may happen while another process writes backups.
+    pub(crate) fn open_shared(self) -> Result<Store, String> {
+        let store = self.open()?;
+        if store.keys.as_ref().is_none_or(|keys| keys.can_encrypt()) {
+            return Ok(store);
         }
-        Ok(())
+        self.open_exclusive().map(|(store, _)| store)
+    }
+
+    /// Protects the store's key with the secret in `new_key_file` instead. The backups are not rewritten.
+    pub(crate) fn change_key(self, new_key_file: &Path) -> Result<(), String> {
+        let (root, secret) = self.prepare()?;
+        let change = || {
+            let new = Secret::read(new_key_file)?;
+            let keys = Keys::load(&root, secret.as_ref())?;
+            let keys = keys.ok_or_else(|| io::Error::other("it has no encrypted backups"))?;
+            // Without the lease, `backup run` could generate another key at the same time.
+            let _lease = if keys.can_encrypt() { None } else { Some(root.backend.lock()?) };
+            Keys::change(&root, secret.as_ref(), &new)
+        };
+        change().map_err(|error| self.failed(&error))
+    }
+
+    fn prepare(self) -> Result<(Store, Option<Secret>), String> {
+        let secret = self.key_file.map(Secret::read).transpose();
+        let secret = secret.map_err(|error| self.failed(&error))?;
+        let backend = backend(split(self.address).0).map_err(|error| self.failed(&error))?;
+        Ok((Store::new(backend), secret))
+    }
+
+    fn with_keys(self, root: Store, keys: Option<Keys>) -> Store {
+        let store = Store { keys: keys.map(Arc::new), ..root };
+        store.within(split(self.address).1.unwrap_or_default())
+    }
+
+    fn failed(self, error: &io::Error) -> String {
+        format!("Cannot open the store {}: {}", self.address.display(), base::reason(error))
     }
 }
 
-impl Store for Folder {
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        match self.add(&self.0.join(folder), &mut names) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            other => other?,
-        }
-        names.sort_unstable();
-        Ok(names)
-    }
+/// The scheme of `address`, if it is a URL.
+pub(crate) fn scheme(address: &OsStr) -> Option<&str> {
+    let (scheme, _) = address.to_str()?.split_once(":/")?;
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "+-".contains(c);
+    (!scheme.is_empty() && scheme.chars().all(is_valid)).then_some(scheme)
+}
 
-    fn create(&self, name: &str) -> io::Result<Box<dyn Upload>> {
-        let target = self.0.join(name);
-        let folder = target.parent().unwrap_or(&self.0).to_path_buf();
-        fs::create_dir_all(&folder)?;
-        let temporary = self.0.join(format!("{name}{UNFINISHED}"));
-        let file = Some(File::create(&temporary)?);
-        Ok(Box::new(Incoming { file, temporary, target, folder }))
-    }
+fn backend(address: &OsStr) -> io::Result<Arc<dyn Backend>> {
+    Ok(match scheme(address) {
+        Some(scheme) => Arc::new(Cloud::open(scheme, &address.to_string_lossy())?),
+        None => Arc::new(Directory::new(Path::new(address))),
+    })
+}
 
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read>> {
-        Ok(Box::new(File::open(self.0.join(name))?))
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        let path = self.0.join(name);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        // The last one takes its folders along; with others in them that fails.
-        let folders = path.ancestors().skip(1).take_while(|folder| *folder != self.0);
-        let _ = folders.map(fs::remove_dir).take_while(Result::is_ok).count();
-        Ok(())
+/// Opens a file that is not part of a store, by its path or its URL.
+pub(crate) fn read_file(address: &OsStr) -> io::Result<Box<dyn Read + Send>> {
+    match scheme(address).and(address.to_str()).and_then(|url| url.rsplit_once('/')) {
+        Some((parent, name)) => backend(OsStr::new(parent))?.read(name),
+        None => Ok(Box::new(std::fs::File::open(address)?)),
     }
 }
 
-/// A file under a name that says that it is not whole.
-struct Incoming {
-    /// Until it has its name.
-    file: Option<File>,
-    temporary: PathBuf,
-    target: PathBuf,
-    folder: PathBuf,
+/// Splits the directory of a cluster's shard off `address`: the key and the lease belong to the store above it.
+fn split(address: &OsStr) -> (&OsStr, Option<&str>) {
+    let text = address.to_str().map(|text| text.trim_end_matches('/')).unwrap_or_default();
+    let (outer, name) = text.rsplit_once('/').unwrap_or((".", text));
+    if maps::is_shard(name) { (OsStr::new(outer), Some(name)) } else { (address, None) }
 }
 
-impl Write for Incoming {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.as_mut().map_or(Err(ErrorKind::InvalidInput.into()), |file| file.write(bytes))
+impl Store {
+    /// An unencrypted store.
+    pub(crate) fn new(backend: Arc<dyn Backend>) -> Store {
+        Store { backend, keys: None, prefix: String::new() }
     }
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+    /// A directory of this store. An empty name selects the store itself.
+    pub(crate) fn within(&self, directory: &str) -> Store {
+        Store { prefix: self.path(directory), ..self.clone() }
     }
-}
 
-impl Upload for Incoming {
-    fn finish(mut self: Box<Self>) -> io::Result<()> {
-        if let Some(file) = &self.file {
-            file.sync_all()?;
+    /// The name of an object relative to the root of the store, as messages show it.
+    pub(crate) fn path(&self, name: &str) -> String {
+        archive::path(&self.prefix, name)
+    }
+
+    /// Adds the operation and the object's name to an error.
+    pub(crate) fn failed(&self, operation: &str, name: &str, error: &io::Error) -> io::Error {
+        let path = Some(self.path(name)).filter(|path| !path.is_empty());
+        let path = path.unwrap_or_else(|| "the store".to_owned());
+        io::Error::new(error.kind(), format!("cannot {operation} {path}: {}", base::reason(error)))
+    }
+
+    /// Lists the immediate children, in ascending order.
+    pub(crate) fn list(&self) -> io::Result<Listing> {
+        let listed = self.backend.list(&self.prefix);
+        let mut listing = listed.map_err(|error| self.failed("list", "", &error))?;
+        listing.directories.sort_unstable();
+        listing.objects.sort_unstable();
+        Ok(listing)
+    }
+
+    /// Starts writing an object of at most about `size_hint` bytes. The caller adds the name to errors.
+    pub(crate) fn create(&self, name: &str, size_hint: Option<u64>) -> io::Result<Box<dyn Upload>> {
+        let upload = self.backend.create(&self.path(name), size_hint)?;
+        match &self.keys {
+            Some(keys) => keys.encrypt(upload),
+            None => Ok(upload),
         }
-        fs::rename(&self.temporary, &self.target)?;
-        self.file = None;
-        File::open(&self.folder)?.sync_all()
     }
-}
 
-impl Drop for Incoming {
-    fn drop(&mut self) {
-        if self.file.is_some() {
-            // What stays is passed over.
-            let _ = fs::remove_file(&self.temporary);
+    /// Opens an object. The caller adds the name to errors.
+    pub(crate) fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
+        let object = self.backend.read(&self.path(name))?;
+        match &self.keys {
+            Some(keys) => keys.decrypt(object),
+            None => Ok(object),
         }
+    }
+
+    /// Writes a small object.
+    pub(crate) fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let put = || {
+            let mut upload = self.create(name, Some(bytes.len() as u64))?;
+            upload.write_all(bytes)?;
+            upload.finish()
+        };
+        put().map_err(|error| self.failed("write", name, &error))
+    }
+
+    /// Reads a small object. Returns `None` if it does not exist.
+    pub(crate) fn get(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let mut bytes = Vec::new();
+        match self.read(name).and_then(|object| object.take(TEXT_BYTES_MAX).read_to_end(&mut bytes))
+        {
+            Ok(_) => Ok(Some(bytes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(self.failed("read", name, &error)),
+        }
+    }
+
+    /// Reads and parses a small text object. Returns `None` if it does not exist.
+    pub(crate) fn parse<T>(
+        &self,
+        name: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> io::Result<Option<T>> {
+        let damaged = || {
+            let error = io::Error::new(ErrorKind::InvalidData, "the object is damaged");
+            self.failed("read", name, &error)
+        };
+        let parse =
+            |bytes: Vec<u8>| str::from_utf8(&bytes).ok().and_then(&parse).ok_or_else(damaged);
+        self.get(name)?.map(parse).transpose()
+    }
+
+    /// Removes objects, ignoring those that do not exist.
+    pub(crate) fn remove(&self, names: impl IntoIterator<Item = String>) -> io::Result<()> {
+        let paths: Vec<String> = names.into_iter().map(|name| self.path(&name)).collect();
+        if paths.is_empty() {
+            return Ok(());
+        }
+        self.backend.remove(paths).map_err(|error| self.failed("remove objects from", "", &error))
+    }
+
+    /// Removes a directory with everything in it.
+    pub(crate) fn clear(&self, directory: &str) -> io::Result<()> {
+        let cleared = self.backend.clear(&self.path(directory));
+        cleared.map_err(|error| self.failed("remove", directory, &error))
+    }
+
+    /// Whether each request costs money.
+    pub(crate) fn is_metered(&self) -> bool {
+        self.backend.is_metered()
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_object_is_there_whole_or_not_at_all() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Folder::new(&dir.path().join("absent"));
-        assert_eq!(store.list("").unwrap(), [""; 0]);
-        let mut upload = store.create("b/x").unwrap();
-        upload.write_all(b"half").unwrap();
-        assert_eq!(store.list("").unwrap(), [""; 0]);
-        drop(upload);
-        store.put("b/y", b"whole").unwrap();
-        store.put("a/x", b"").unwrap();
-        assert_eq!(store.list("").unwrap(), ["a/x", "b/y"]);
-        let shard = "shard-0123456789ab";
-        for (place, outer) in [(format!("/a/{shard}/"), "/a"), (shard.to_owned(), ".")] {
-            assert_eq!(split(OsStr::new(&place)), (OsStr::new(outer), Some(shard)));
-        }
-        assert_eq!(split(OsStr::new("/a/shard-1")), (OsStr::new("/a/shard-1"), None));
-        let within = Within::new(&store, "b");
-        assert_eq!(
-            (within.list("").unwrap(), store.list("b").unwrap()),
-            (vec!["y".into()], vec!["b/y".into()])
-        );
-        let mut text = String::new();
-        store.read("b/y").unwrap().read_to_string(&mut text).unwrap();
-        assert_eq!(text, "whole");
-        store.remove("b/y").unwrap();
-        store.remove("b/y").unwrap();
-        assert_eq!(store.list("").unwrap(), ["a/x"]);
-        assert!(!dir.path().join("absent/b").exists());
-        store.put("c/d/x", b"").unwrap();
-        store.remove("c/d/x").unwrap();
-        assert!(!dir.path().join("absent/c").exists() && dir.path().join("absent/a").exists());
-    }
-}
+pub(crate) mod memory;
+#[cfg(test)]
+mod tests;

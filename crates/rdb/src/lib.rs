@@ -13,6 +13,7 @@
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
 pub mod checksum;
+mod compressed;
 pub mod file;
 pub mod format;
 #[cfg(test)]
@@ -22,6 +23,7 @@ pub mod payload;
 pub mod save;
 pub mod stream;
 
+pub use compressed::decompressed;
 pub use file::{SaveError, save_to_file, temporary_name, write_and_sync};
 pub use format::{Attributes, Dialect};
 pub use load::{

@@ -3,7 +3,6 @@
 
 mod aof;
 mod bar;
-mod compressed;
 mod rdb;
 
 pub use aof::main as check_aof;

@@ -7,6 +7,7 @@
 
 mod memory;
 mod place;
+mod stores;
 
 use crate::arguments::Arguments;
 use crate::failure::{During, Failure, Outcome, ensure};
@@ -54,11 +55,15 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let seed = arguments.number("--seed", 1)?;
     let gigabytes = arguments.number("--gigabytes", 0)?;
     let only = arguments.text("--store")?;
+    let uses_mocks = arguments.flag("--mocks");
     arguments.finish()?;
     let is_selected = |(_, name): &(Kind, &str)| only.as_deref().is_none_or(|only| only == *name);
     let stores: Vec<_> = STORES.into_iter().filter(is_selected).collect();
     ensure(!stores.is_empty(), || "--store must be directory, s3 or azure".to_owned())?;
     let program = Program::chosen(path.as_deref(), "redoubt")?;
+    if uses_mocks {
+        return stores::run(&program);
+    }
     if gigabytes > 0 {
         return memory::play(&program, gigabytes);
     }

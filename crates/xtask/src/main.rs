@@ -81,6 +81,8 @@ cargo xtask crash [--cycles 30] [--seed 1] [--program PATH] [--kind redoubt|stoc
 cargo xtask backups [--cycles 4] [--seed 1] [--store directory|s3|azure] [--program PATH]
                                  the same for the server, the store and the backup: the newest backup
                                  must restore, and lack no more than a second
+cargo xtask backups --mocks [--program PATH]
+                                 backups with mocks of object stores and credential services; as root
 cargo xtask backups --gigabytes 10 [--program PATH]
                                  how much memory a backup of so much takes
 cargo xtask alerts [--program PATH]

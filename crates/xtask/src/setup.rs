@@ -35,6 +35,7 @@ pub fn everything(verdicts: &mut Verdicts) {
     verdicts.outcome("setup: promtool", promtool::find().map(drop));
     verdicts.outcome("setup: seaweedfs", stores::seaweedfs().map(drop));
     verdicts.outcome("setup: azurite", stores::azurite().map(drop));
+    verdicts.outcome("setup: age", stores::age().map(drop));
     verdicts.outcome("setup: celery and rq", workers::python().map(drop));
     verdicts.outcome("setup: bullmq", workers::bullmq());
     for client in clients::ALL {

@@ -30,6 +30,7 @@ pub const SHORT: &[Suite] = &[
     suite("kubernetes", "kubernetes --quick --no-build --program SERVER"),
     suite("alerts", "alerts --program SERVER"),
     suite("backups", "backups --cycles 1 --program SERVER"),
+    suite("backups-mocks", "backups --mocks --program SERVER"),
     suite("kills", "drill --runs 10 --program SERVER"),
     suite("kills-frozen", "drill --freeze --runs 2 --program SERVER"),
     suite("kills-mixed", "drill --mixed --runs 2 --program SERVER"),

@@ -12,20 +12,20 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A primary, as it is seen.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Primary {
-    pub(super) slots: Slots,
+pub(crate) struct Primary {
+    pub(crate) slots: Slots,
     /// Slots whose keys are moving one by one, to it or away.
-    pub(super) open: Slots,
+    pub(crate) open: Slots,
     /// Its replicas, and it.
-    pub(super) servers: Vec<HostPort>,
+    pub(crate) servers: Vec<HostPort>,
     /// What its history is called, and was called before. Empty if it does not answer.
-    pub(super) histories: Vec<String>,
+    pub(crate) histories: Vec<String>,
     /// How far that goes.
-    pub(super) end: Offset,
+    pub(crate) end: Offset,
 }
 
 /// One who looks at the cluster.
-pub(super) struct Watcher<'w> {
+pub(crate) struct Watcher<'w> {
     way: &'w Way,
     /// Whom to ask, as far as they are known.
     nodes: Vec<HostPort>,
@@ -34,7 +34,7 @@ pub(super) struct Watcher<'w> {
 
 impl<'w> Watcher<'w> {
     /// Begins with the node at `from`.
-    pub(super) fn new(way: &'w Way, from: HostPort) -> Watcher<'w> {
+    pub(crate) fn new(way: &'w Way, from: HostPort) -> Watcher<'w> {
         Watcher { way, nodes: vec![from], clients: BTreeMap::new() }
     }
 
@@ -66,7 +66,7 @@ impl<'w> Watcher<'w> {
     }
 
     /// All primaries, as a node sees them that is not cut off.
-    pub(super) fn look(&mut self) -> Result<Vec<Primary>, String> {
+    pub(crate) fn look(&mut self) -> Result<Vec<Primary>, String> {
         let mut reason = String::new();
         for node in self.nodes.clone() {
             match self.members(&node) {

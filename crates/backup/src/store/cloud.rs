@@ -1,156 +1,240 @@
-//! Object stores: S3 and what speaks like it, Azure, Google. Who we are there, and where, stands in the variables that
-//! their own programs read (`AWS_ACCESS_KEY_ID`, `AWS_ENDPOINT_URL`, `AZURE_STORAGE_ACCOUNT_NAME`, ...).
+//! A store in Amazon S3 or a compatible service, in Azure Blob Storage or in Google Cloud Storage.
+//!
+//! Endpoints and credentials come from the environment, as `object_store` reads it. Requests run on a small Tokio runtime;
+//! callers block. Large objects are transferred in parts, several at a time.
 
-use super::http::Http;
-use super::{Store, Upload};
-use futures_util::TryStreamExt;
-use object_store::aws::AmazonS3Builder;
+use super::http::Connector;
+use super::lease::ObjectLease;
+use super::{Backend, LEASE, Lease, Listing, Upload, aws};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
 use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
-use std::io::{self, Read, Write};
+use object_store::{
+    BackoffConfig, ClientConfigKey, Error, ObjectStore, ObjectStoreExt, RetryConfig, WriteMultipart,
+};
+use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::sync::Arc;
+use std::time::Duration;
+use std::{env, mem};
 use tokio::runtime::{Builder, Runtime};
 
-/// Parts of a large object; no store takes more than ten thousand of them.
-const PART_BYTES: usize = 16 << 20;
-/// Bytes of an object that are fetched at once.
-const PIECE_BYTES: u64 = 8 << 20;
+/// The size of a downloaded range, and the minimum size of an uploaded part.
+pub(super) const PART_BYTES: usize = 8 << 20;
+/// The size of a part if the size of the object is unknown, which allows for objects of 640 GB.
+const UNKNOWN_PART_BYTES: usize = 64 << 20;
+/// The number of parts that an object of the expected size is split into at most. S3 allows 10,000.
+const PARTS_MAX: u64 = 9_000;
+/// The number of parts or ranges of one object that are in flight.
+const CONCURRENCY: usize = 4;
+/// Parts in flight are limited to this much memory, or to one part if that is larger.
+const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
 
-/// A place in a store.
-pub(crate) struct Cloud {
-    store: Arc<dyn ObjectStore>,
-    /// What stands before the names of all objects.
+/// A prefix in a bucket or container.
+#[derive(Clone)]
+pub(super) struct Cloud {
+    pub(super) store: Arc<dyn ObjectStore>,
     prefix: Path,
-    /// Requests are made one after the other, on the thread that asks.
     runtime: Arc<Runtime>,
 }
 
 impl Cloud {
-    /// The one at `url`, such as `s3://bucket/folder`; `None` if it is none of a store.
-    ///
-    /// # Errors
-    /// One line about what is lacking.
-    pub(crate) fn open(url: &str) -> Option<Result<Cloud, String>> {
-        let (scheme, rest) = url.split_once("://")?;
-        let store: object_store::Result<Arc<dyn ObjectStore>> = match scheme {
+    /// Opens `url`, such as `s3://bucket/prefix`, whose scheme is `scheme`.
+    pub(super) fn open(scheme: &str, url: &str) -> io::Result<Cloud> {
+        let runtime = runtime()?;
+        // The caller retries a failed upload of the log, and should resume soon after an outage.
+        let backoff =
+            BackoffConfig { max_backoff: Duration::from_secs(2), ..BackoffConfig::default() };
+        let retry = RetryConfig {
+            backoff,
+            retry_timeout: Duration::from_mins(1),
+            ..RetryConfig::default()
+        };
+        // An `http://` endpoint is used as configured, unless a variable forbids that.
+        let allow_http = |variable| env::var(variable).unwrap_or_else(|_| "true".to_owned());
+        let connector = Connector::new(None);
+        let store: Arc<dyn ObjectStore> = match scheme {
             "s3" | "s3a" => {
-                let builder = AmazonS3Builder::from_env().with_url(url).with_http_connector(Http);
-                builder.build().map(|store| Arc::new(store) as _)
+                let builder = runtime.block_on(aws::builder(allow_http("AWS_ALLOW_HTTP")))?;
+                Arc::new(builder.with_url(url).with_retry(retry).build().map_err(failed)?)
             }
             "az" | "azure" | "abfs" | "abfss" => {
-                let builder =
-                    MicrosoftAzureBuilder::from_env().with_url(url).with_http_connector(Http);
-                builder.build().map(|store| Arc::new(store) as _)
+                let key = object_store::azure::AzureConfigKey::Client(ClientConfigKey::AllowHttp);
+                let builder = MicrosoftAzureBuilder::from_env().with_url(url).with_retry(retry);
+                let builder = builder.with_config(key, allow_http("AZURE_ALLOW_HTTP"));
+                Arc::new(builder.with_http_connector(connector).build().map_err(failed)?)
             }
             "gs" => {
-                let builder =
-                    GoogleCloudStorageBuilder::from_env().with_url(url).with_http_connector(Http);
-                builder.build().map(|store| Arc::new(store) as _)
+                let key = GoogleConfigKey::Client(ClientConfigKey::AllowHttp);
+                let builder = GoogleCloudStorageBuilder::from_env().with_url(url).with_retry(retry);
+                let builder = builder.with_config(key, allow_http("GOOGLE_ALLOW_HTTP"));
+                Arc::new(builder.with_http_connector(connector).build().map_err(failed)?)
             }
-            _ => return None,
+            _ => {
+                let text = format!(
+                    "unknown URL scheme \"{scheme}\"; use s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
+                     gs://BUCKET/PREFIX or the path of a directory"
+                );
+                return Err(io::Error::new(ErrorKind::InvalidInput, text));
+            }
         };
-        let folder = rest.split_once('/').map_or("", |(_, folder)| folder);
-        let store = store.map_err(|error| error.to_string());
-        Some(store.and_then(|store| Cloud::new(store, folder)))
+        let prefix = url.splitn(4, '/').nth(3).unwrap_or_default();
+        Ok(Cloud { store, prefix: Path::from(prefix), runtime: Arc::new(runtime) })
     }
 
-    fn new(store: Arc<dyn ObjectStore>, folder: &str) -> Result<Cloud, String> {
-        let runtime = Builder::new_current_thread().enable_time().build();
-        let runtime = runtime.map_err(|error| error.to_string())?;
-        Ok(Cloud { store, prefix: Path::from(folder), runtime: Arc::new(runtime) })
+    #[cfg(test)]
+    pub(super) fn new(store: Arc<dyn ObjectStore>, prefix: &str) -> Cloud {
+        Cloud { store, prefix: Path::from(prefix), runtime: Arc::new(runtime().unwrap()) }
     }
 
-    fn path(&self, name: &str) -> Path {
-        Path::from(format!("{}/{name}", self.prefix))
+    pub(super) fn path(&self, name: &str) -> Path {
+        let name = Path::from(name);
+        self.prefix.parts().chain(name.parts()).collect()
+    }
+
+    /// Waits for a request.
+    pub(super) fn wait<T>(&self, request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
+        self.runtime.block_on(request).map_err(failed)
+    }
+
+    /// Deletes objects in batches.
+    fn delete(&self, paths: BoxStream<'static, Result<Path, Error>>) -> io::Result<()> {
+        self.wait(async {
+            let mut results = self.store.delete_stream(paths);
+            while let Some(result) = results.next().await {
+                if let Err(error) = result
+                    && !matches!(error, Error::NotFound { .. })
+                {
+                    return Err(error);
+                }
+            }
+            Ok(())
+        })
     }
 }
 
+fn runtime() -> io::Result<Runtime> {
+    Builder::new_multi_thread().worker_threads(2).thread_name("store").enable_all().build()
+}
+
+/// Converts an error, with the causes that its own text omits, such as a certificate that is not trusted.
+#[allow(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
 fn failed(error: Error) -> io::Error {
     let kind = match error {
-        Error::NotFound { .. } => io::ErrorKind::NotFound,
-        _ => io::ErrorKind::Other,
+        Error::NotFound { .. } => ErrorKind::NotFound,
+        Error::AlreadyExists { .. } | Error::Precondition { .. } => ErrorKind::AlreadyExists,
+        _ => ErrorKind::Other,
     };
-    io::Error::new(kind, error)
+    io::Error::new(kind, describe(&error))
 }
 
-impl Store for Cloud {
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let folder = self.path(folder);
-        let listed = self.store.list(Some(&folder)).try_collect::<Vec<_>>();
-        let objects = self.runtime.block_on(listed).map_err(failed)?;
-        let name = |path: &Path| {
-            let parts = path.prefix_match(&self.prefix)?;
-            let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
-            Some(parts.join("/"))
+/// The text of `error` and of its causes, on one line.
+pub(super) fn describe(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(next) = cause {
+        let more = next.to_string();
+        if !text.contains(&more) {
+            text = format!("{text}: {more}");
+        }
+        cause = next.source();
+    }
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// The part size for an object of at most about `size_hint` bytes. Some services require all parts to be equal.
+pub(super) fn part_bytes(size_hint: Option<u64>) -> usize {
+    let needed = size_hint.and_then(|size| usize::try_from(size.div_ceil(PARTS_MAX)).ok());
+    needed.map_or(UNKNOWN_PART_BYTES, |needed| needed.max(PART_BYTES))
+}
+
+impl Backend for Cloud {
+    fn list(&self, directory: &str) -> io::Result<Listing> {
+        let listed = self.wait(self.store.list_with_delimiter(Some(&self.path(directory))))?;
+        let name = |path: &Path| path.filename().map(str::to_owned);
+        Ok(Listing {
+            directories: listed.common_prefixes.iter().filter_map(name).collect(),
+            objects: listed.objects.iter().filter_map(|object| name(&object.location)).collect(),
+        })
+    }
+
+    fn create(&self, name: &str, size_hint: Option<u64>) -> io::Result<Box<dyn Upload>> {
+        let (cloud, path, part_bytes) = (self.clone(), self.path(name), part_bytes(size_hint));
+        Ok(Box::new(NewObject { cloud, path, part_bytes, head: Vec::new(), parts: None }))
+    }
+
+    fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
+        let path = self.path(name);
+        let response = self.wait(self.store.get(&path))?;
+        let size = response.meta.size;
+        if size <= PART_BYTES as u64 {
+            return Ok(Box::new(Cursor::new(self.wait(response.bytes())?)));
+        }
+        let store = Arc::clone(&self.store);
+        // Each range is a task, so that it is downloaded while the caller processes the previous one.
+        let download = move |start: u64| {
+            let (store, path) = (Arc::clone(&store), path.clone());
+            let range = start..size.min(start + PART_BYTES as u64);
+            tokio::spawn(async move { store.get_range(&path, range).await.map(Vec::from) })
         };
-        let mut names: Vec<String> =
-            objects.iter().filter_map(|object| name(&object.location)).collect();
-        names.sort_unstable();
-        Ok(names)
+        let ranges =
+            stream::iter((0..size).step_by(PART_BYTES)).map(download).buffered(CONCURRENCY);
+        let ranges = ranges.map(|joined| joined?).boxed();
+        Ok(Box::new(Download { ranges, current: Cursor::default(), cloud: self.clone() }))
     }
 
-    fn create(&self, name: &str) -> io::Result<Box<dyn Upload>> {
-        let path = self.path(name);
-        let upload = self.runtime.block_on(self.store.put_multipart(&path)).map_err(failed)?;
-        let runtime = Arc::clone(&self.runtime);
-        Ok(Box::new(Incoming { upload: Some(upload), buffer: Vec::new(), runtime }))
+    fn remove(&self, names: Vec<String>) -> io::Result<()> {
+        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
+        self.delete(stream::iter(paths).boxed())
     }
 
-    fn read(&self, name: &str) -> io::Result<Box<dyn Read>> {
-        let path = self.path(name);
-        let facts = self.runtime.block_on(self.store.head(&path)).map_err(failed)?;
-        let (store, runtime) = (Arc::clone(&self.store), Arc::clone(&self.runtime));
-        Ok(Box::new(Outgoing {
-            store,
-            runtime,
-            path,
-            at: 0,
-            length: facts.size,
-            piece: io::Cursor::default(),
-        }))
+    fn clear(&self, directory: &str) -> io::Result<()> {
+        let objects = self.store.list(Some(&self.path(directory)));
+        self.delete(objects.map_ok(|object| object.location).boxed())
     }
 
-    fn remove(&self, name: &str) -> io::Result<()> {
-        match self.runtime.block_on(self.store.delete(&self.path(name))) {
-            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(failed(error)),
-        }
+    fn lock(&self) -> io::Result<Box<dyn Lease>> {
+        Ok(Box::new(ObjectLease::acquire(self.clone(), self.path(LEASE))?))
     }
 
-    fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let payload = PutPayload::from(bytes.to_vec());
-        let put = self.runtime.block_on(self.store.put(&self.path(name), payload));
-        put.map(drop).map_err(failed)
+    fn is_metered(&self) -> bool {
+        true
     }
 }
 
-/// An object that goes there in parts.
-struct Incoming {
-    /// Until it is whole.
-    upload: Option<Box<dyn MultipartUpload>>,
-    buffer: Vec<u8>,
-    runtime: Arc<Runtime>,
+/// An object that is being uploaded: in one request, or in parts once it exceeds the size of a part.
+struct NewObject {
+    path: Path,
+    part_bytes: usize,
+    /// The bytes that were written before the multipart upload started.
+    head: Vec<u8>,
+    parts: Option<WriteMultipart>,
+    cloud: Cloud,
 }
 
-impl Incoming {
-    fn send(&mut self) -> io::Result<()> {
-        let part = PutPayload::from(std::mem::take(&mut self.buffer));
-        match &mut self.upload {
-            Some(upload) => self.runtime.block_on(upload.put_part(part)).map_err(failed),
-            None => Err(io::ErrorKind::InvalidInput.into()),
-        }
-    }
-}
-
-impl Write for Incoming {
+impl Write for NewObject {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.buffer.extend_from_slice(bytes);
-        if self.buffer.len() >= PART_BYTES {
-            self.send()?;
+        let NewObject { cloud, path, part_bytes, head, parts } = self;
+        if parts.is_none() && head.len() + bytes.len() <= *part_bytes {
+            head.extend_from_slice(bytes);
+            return Ok(bytes.len());
         }
-        Ok(bytes.len())
+        let bytes = bytes.get(..*part_bytes).unwrap_or(bytes);
+        cloud.wait(async {
+            let parts = if let Some(parts) = parts {
+                parts
+            } else {
+                let upload = cloud.store.put_multipart(path).await?;
+                let parts = parts.insert(WriteMultipart::new_with_chunk_size(upload, *part_bytes));
+                parts.put(mem::take(head).into());
+                parts
+            };
+            let in_flight = (IN_FLIGHT_BYTES_MAX / *part_bytes).clamp(1, CONCURRENCY);
+            parts.wait_for_capacity(in_flight).await?;
+            parts.write(bytes);
+            Ok(bytes.len())
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -158,49 +242,39 @@ impl Write for Incoming {
     }
 }
 
-impl Upload for Incoming {
+impl Upload for NewObject {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
-        self.send()?;
-        if let Some(upload) = &mut self.upload {
-            self.runtime.block_on(upload.complete()).map_err(failed)?;
+        let (head, parts) = (mem::take(&mut self.head), self.parts.take());
+        match parts {
+            Some(parts) => self.cloud.wait(parts.finish()).map(drop),
+            None => self.cloud.wait(self.cloud.store.put(&self.path, head.into())).map(drop),
         }
-        self.upload = None;
-        Ok(())
     }
 }
 
-impl Drop for Incoming {
+impl Drop for NewObject {
     fn drop(&mut self) {
-        if let Some(mut upload) = self.upload.take() {
-            // What stays is no object; stores remove it by their own rules.
-            let _ = self.runtime.block_on(upload.abort());
+        if let Some(parts) = self.parts.take() {
+            // Parts that remain are not an object; the bucket's lifecycle rules remove them.
+            let _ = self.cloud.wait(parts.abort());
         }
     }
 }
 
-/// An object that is read piece by piece.
-struct Outgoing {
-    store: Arc<dyn ObjectStore>,
-    runtime: Arc<Runtime>,
-    path: Path,
-    at: u64,
-    length: u64,
-    piece: io::Cursor<Vec<u8>>,
+/// An object that is being downloaded in ranges.
+struct Download {
+    ranges: BoxStream<'static, Result<Vec<u8>, Error>>,
+    current: Cursor<Vec<u8>>,
+    cloud: Cloud,
 }
 
-impl Read for Outgoing {
+impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.piece.read(buffer)?;
-        if count > 0 || buffer.is_empty() || self.at >= self.length {
+        let count = self.current.read(buffer)?;
+        if count > 0 || buffer.is_empty() {
             return Ok(count);
         }
-        let end = self.length.min(self.at + PIECE_BYTES);
-        let piece = self.runtime.block_on(self.store.get_range(&self.path, self.at..end));
-        self.piece = io::Cursor::new(piece.map_err(failed)?.to_vec());
-        self.at = end;
-        self.piece.read(buffer)
+        self.current = Cursor::new(self.cloud.wait(self.ranges.try_next())?.unwrap_or_default());
+        self.current.read(buffer)
     }
 }
-
-#[cfg(test)]
-mod tests;

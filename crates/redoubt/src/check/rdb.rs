@@ -1,7 +1,6 @@
 //! `redoubt check-rdb FILE`: reads a snapshot to its end. It may be compressed.
 
 use super::bar::{Bar, Lines};
-use super::compressed;
 use base::Millis;
 use engine::image::{self, BadValue, Built, Limits};
 use rdb::{Item, LoadError, LoadedValue, Loader};
@@ -76,7 +75,7 @@ fn run(program: &str, words: &[String], out: &mut dyn Write, bar: &Bar) -> io::R
     match File::open(name) {
         Ok(file) => {
             let input = BufReader::with_capacity(READ_BYTES, bar.watch(name, file));
-            match compressed::unpacked(input) {
+            match rdb::decompressed(input) {
                 Ok(input) => Ok(i32::from(check(name, input, out)?.is_none())),
                 Err(error) => cannot("read", name, &error, out),
             }

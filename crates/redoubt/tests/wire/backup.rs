@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-fn command(words: &[&str], folder: &Path) -> Command {
+pub(crate) fn command(words: &[&str], folder: &Path) -> Command {
     let mut command = Command::new(Server::program());
     command.args(["backup", words[0]]).arg(folder).args(&words[1..]).stdin(Stdio::null());
     command
@@ -84,7 +84,7 @@ fn every_change_is_kept_and_any_second_can_be_restored() {
     // The next one goes on where that one was killed.
     let keeper = run();
     keep(&["set", "other", "v"]);
-    let before = base::clock::unix().0 / 1000;
+    let before = base::clock::unix().0 / 1000 + 1;
     wait_until(|| base::clock::unix().0 / 1000 > before + 1, String::new);
     keep(&["flushall"]);
     keep(&["set", "k", "after"]);
@@ -314,6 +314,8 @@ fn one_backup_follows_a_whole_cluster_and_its_slots() {
     wait_for_all();
     // Everything is kept before this second begins, and nothing is written before it is over.
     let then = wait_for_all();
+    // By then the store records that it is complete beyond that second.
+    wait_until(|| kept_s(port) > Some(then + 3), || "changes are not kept".to_owned());
     keeper.0.kill().unwrap();
     keeper.0.wait().unwrap();
     // Nobody sees these.

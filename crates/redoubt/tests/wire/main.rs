@@ -37,6 +37,7 @@ mod plan;
 mod process;
 mod programs;
 mod pubsub;
+mod recovery;
 mod requests;
 mod scripts;
 mod server;

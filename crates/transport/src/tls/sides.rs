@@ -161,6 +161,11 @@ impl Connector {
         Ok(Connector { config: configure(false), named_config, certificate, failures: None })
     }
 
+    /// The configuration for the client of another library, which supplies the name to verify.
+    pub fn config(&self) -> ClientConfig {
+        ClientConfig::clone(self.named_config.as_ref().unwrap_or(&self.config))
+    }
+
     /// Makes [`Connector::connect`] send its name (SNI) without verifying it, as `redis-cli` does.
     pub fn without_name_check(self) -> Connector {
         Connector { named_config: None, ..self }

@@ -1,7 +1,7 @@
 //! Object stores that backups go to in tests: `SeaweedFS` out of conda-forge, which speaks S3, and Azurite, Microsoft's own
 //! emulator of Azure, out of the npm registry.
 
-use super::{conda, once};
+use super::{conda, once, stock};
 use crate::failure::{During, Failure, Outcome};
 use crate::{run, workspace};
 use std::path::PathBuf;
@@ -34,6 +34,19 @@ pub fn azurite() -> Outcome<PathBuf> {
         let mut command = Command::new("npm");
         command.args(["install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"]);
         fetch("Azurite", command.arg(folder).arg(AZURITE))?;
+    }
+    Ok(program)
+}
+
+/// The reference implementation of `age`, from Debian's package.
+///
+/// # Errors
+/// When it cannot be fetched.
+pub fn age() -> Outcome<PathBuf> {
+    let directory = workspace::target().join("age");
+    let program = directory.join("usr/bin/age");
+    if !program.is_file() {
+        once("age", || stock::unpack(&["age"], &directory).map_err(Failure::missing))?;
     }
     Ok(program)
 }

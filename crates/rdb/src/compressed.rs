@@ -1,4 +1,4 @@
-//! Files that were compressed, as backups are: gzip and zstd, told by their first bytes.
+//! RDB files that are compressed with gzip or zstd, as backups and exports often are. The first bytes identify the format.
 
 use ruzstd::decoding::StreamingDecoder;
 use std::io::{self, BufRead, Read};
@@ -7,11 +7,11 @@ use std::io::{self, BufRead, Read};
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 
-/// What `input` holds, unpacked if it is packed.
+/// The contents of `input`, decompressed if they are compressed.
 ///
 /// # Errors
-/// Those of reading its beginning.
-pub(super) fn unpacked<'r>(mut input: impl BufRead + 'r) -> io::Result<Box<dyn Read + 'r>> {
+/// If the first bytes cannot be read.
+pub fn decompressed<'r>(mut input: impl BufRead + 'r) -> io::Result<Box<dyn Read + 'r>> {
     let head = input.fill_buf()?;
     if head.starts_with(GZIP) {
         return Ok(Box::new(flate2::bufread::MultiGzDecoder::new(input)));
@@ -32,7 +32,7 @@ mod tests {
 
     fn read(bytes: &[u8]) -> io::Result<String> {
         let mut text = String::new();
-        unpacked(bytes)?.read_to_string(&mut text)?;
+        decompressed(bytes)?.read_to_string(&mut text)?;
         Ok(text)
     }
 

@@ -1,0 +1,56 @@
+//! When the next snapshot is due.
+
+use crate::time::DAY;
+use base::Millis;
+
+/// `--every` and `--snapshot-time`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Schedule {
+    every: Millis,
+    /// The time since midnight UTC that snapshots are aligned to.
+    time_of_day: Option<Millis>,
+}
+
+impl Schedule {
+    /// Returns `None` if the snapshots would drift away from `time_of_day`.
+    pub(crate) fn new(every: Millis, time_of_day: Option<Millis>) -> Option<Schedule> {
+        let fits_day =
+            every.0 > 0 && (every.0.is_multiple_of(DAY.0) || DAY.0.is_multiple_of(every.0));
+        (time_of_day.is_none() || fits_day).then_some(Schedule { every, time_of_day })
+    }
+
+    /// Whether a snapshot is due at the Unix time `now`, if the last one was taken at `last`. A missed one is made up for.
+    pub(crate) fn is_due(self, last: Millis, now: Millis) -> bool {
+        let Some(time_of_day) = self.time_of_day else { return now.since(last) >= self.every };
+        // With an interval of several days, the day is counted from the last snapshot.
+        let period = self.every.min(DAY).0;
+        let slot = |time: Millis| (time.0 + DAY.0 - time_of_day.0) / period;
+        slot(now).saturating_sub(slot(last)) >= self.every.0 / period
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hours(count: u64) -> Millis {
+        Millis(count * 3_600_000)
+    }
+
+    #[test]
+    fn a_snapshot_is_first_due_at_the_expected_hour() {
+        for (every, time_of_day, last, expected) in [
+            (24, None, 14, 38),
+            (24, Some(3), 14, 27),
+            (24, Some(3), 27, 51),
+            (24, Some(3), 2, 3),
+            (6, Some(3), 14, 15),
+            (48, Some(3), 14, 51),
+        ] {
+            let schedule = Schedule::new(hours(every), time_of_day.map(hours)).unwrap();
+            let due = (last..).find(|now| schedule.is_due(hours(last), hours(*now)));
+            assert_eq!(due, Some(expected), "every {every} h at {time_of_day:?} after {last}");
+        }
+        assert_eq!(Schedule::new(hours(7), Some(hours(3))), None);
+    }
+}

@@ -1,0 +1,212 @@
+//! The lease of an object store: an object that its holder rewrites periodically, with conditional writes.
+//!
+//! A process takes the lease over if the holder ran on the same host and has exited, if the last renewal is minutes old, or
+//! if it observes no renewal for [`EXPIRY`]. Only the second rule compares clocks. A holder that was paused for longer than
+//! the expiry notices its successor at the next renewal. Until then both write, which does no harm: log segments are ranges
+//! of one stream and may overlap.
+
+use super::Lease;
+use super::cloud::Cloud;
+use crate::archive::field;
+use base::random::system_u64;
+use base::{Millis, clock};
+use object_store::path::Path;
+use object_store::{ObjectStoreExt, PutMode, UpdateVersion};
+use std::io::{self, ErrorKind};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use std::{fs, process};
+
+/// The time between two renewals.
+const RENEWAL: Duration = Duration::from_secs(5);
+/// The number of renewals that a holder may miss.
+const EXPIRY: u32 = 3;
+/// A lease that was last renewed this long ago has expired, even if the clocks of the hosts differ.
+const AGE_MAX: Millis = Millis(120_000);
+
+/// The error for a lease that `holder` holds.
+pub(super) fn busy(holder: &str) -> io::Error {
+    let text = format!(
+        "{holder} is already writing backups to it; stop that process or use another store"
+    );
+    io::Error::new(ErrorKind::ResourceBusy, text)
+}
+
+/// A lease that a background thread renews.
+pub(super) struct ObjectLease {
+    successor: Arc<OnceLock<String>>,
+    /// Dropping the sender makes the thread release the lease.
+    renewal: Option<(Sender<()>, JoinHandle<()>)>,
+}
+
+/// This process's view of the lease object.
+struct Holder {
+    cloud: Cloud,
+    path: Path,
+    id: String,
+}
+
+/// The lease object as it was read.
+struct Record {
+    text: String,
+    version: UpdateVersion,
+}
+
+impl ObjectLease {
+    pub(super) fn acquire(cloud: Cloud, path: Path) -> io::Result<ObjectLease> {
+        ObjectLease::acquire_with(cloud, path, RENEWAL)
+    }
+
+    /// Acquires the lease among processes that renew it every `period`.
+    pub(super) fn acquire_with(
+        cloud: Cloud,
+        path: Path,
+        period: Duration,
+    ) -> io::Result<ObjectLease> {
+        let holder = Holder { cloud, path, id: format!("{:016x}", system_u64()) };
+        let expired = holder.wait_for_expiry(period)?;
+        if let Err(error) = holder.write(expired) {
+            // Another process was faster, or a retry of this write has met its own first attempt.
+            match holder.read()? {
+                Some(record) if holder.owns(&record) => {}
+                Some(record) if error.kind() == ErrorKind::AlreadyExists => {
+                    return Err(busy(&record.holder()));
+                }
+                _ => return Err(error),
+            }
+        }
+        let (successor, (release, released)) = (Arc::new(OnceLock::new()), mpsc::channel());
+        let found = Arc::clone(&successor);
+        let thread = thread::Builder::new().name("lease".to_owned()).spawn(move || {
+            loop {
+                let is_released = released.recv_timeout(period) != Err(RecvTimeoutError::Timeout);
+                // Failures are retried at the next renewal, and the backup itself reports an outage.
+                match holder.read() {
+                    Ok(Some(record)) if !holder.owns(&record) => {
+                        return drop(found.set(record.holder()));
+                    }
+                    Ok(_) if is_released => {
+                        drop(holder.cloud.wait(holder.cloud.store.delete(&holder.path)))
+                    }
+                    Ok(record) => drop(holder.write(record)),
+                    Err(_) => {}
+                }
+                if is_released {
+                    return;
+                }
+            }
+        })?;
+        Ok(ObjectLease { successor, renewal: Some((release, thread)) })
+    }
+}
+
+impl Lease for ObjectLease {
+    fn successor(&self) -> Option<String> {
+        self.successor.get().cloned()
+    }
+}
+
+impl Drop for ObjectLease {
+    fn drop(&mut self) {
+        if let Some((release, thread)) = self.renewal.take() {
+            drop(release);
+            // A lease that could not be released expires.
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Holder {
+    /// Waits until the lease is free, and returns the expired record if there is one.
+    fn wait_for_expiry(&self, period: Duration) -> io::Result<Option<Record>> {
+        let Some(first) = self.read()? else { return Ok(None) };
+        match first.is_running() {
+            Some(true) if !first.is_old() => return Err(busy(&first.holder())),
+            None if !first.is_old() => {}
+            _ => return Ok(Some(first)),
+        }
+        crate::warn(&format!("Waiting for the lease of {} to expire", first.holder()));
+        for _ in 0..EXPIRY {
+            thread::sleep(period);
+            match self.read()? {
+                None => return Ok(None),
+                Some(record) if record.text != first.text => return Err(busy(&record.holder())),
+                Some(_) => {}
+            }
+        }
+        Ok(Some(first))
+    }
+
+    fn owns(&self, record: &Record) -> bool {
+        field(&record.text, "id") == Some(&self.id)
+    }
+
+    fn read(&self) -> io::Result<Option<Record>> {
+        let read = self.cloud.wait(async {
+            let response = self.cloud.store.get(&self.path).await?;
+            let (e_tag, version) = (response.meta.e_tag.clone(), response.meta.version.clone());
+            let text = String::from_utf8_lossy(&response.bytes().await?).into_owned();
+            Ok(Some(Record { text, version: UpdateVersion { e_tag, version } }))
+        });
+        read.or_else(
+            |error| if error.kind() == ErrorKind::NotFound { Ok(None) } else { Err(error) },
+        )
+    }
+
+    /// Replaces `previous`, unless another process has written since it was read.
+    fn write(&self, previous: Option<Record>) -> io::Result<()> {
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let (id, pid, now) = (&self.id, process::id(), clock::unix().0);
+        let namespace = pid_namespace().unwrap_or_default();
+        let started = start_time(&pid.to_string()).unwrap_or_default();
+        let text = format!(
+            "id {id}\nhost {host}\npid {pid}\nnamespace {namespace}\nstarted {started}\ntime {now}\n"
+        );
+        let put = |mode: PutMode| {
+            let request = self.cloud.store.put_opts(&self.path, text.clone().into(), mode.into());
+            self.cloud.wait(request).map(drop)
+        };
+        match put(previous.map_or(PutMode::Create, |record| PutMode::Update(record.version))) {
+            // Some services reject conditional writes. There the next renewal decides between two simultaneous starts.
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => put(PutMode::Overwrite),
+            result => result,
+        }
+    }
+}
+
+impl Record {
+    fn holder(&self) -> String {
+        let [pid, host] =
+            ["pid", "host"].map(|name| field(&self.text, name).unwrap_or("?").escape_debug());
+        format!("process {pid} on {host}")
+    }
+
+    fn is_old(&self) -> bool {
+        let time = field(&self.text, "time").and_then(|time| time.parse().ok()).unwrap_or(0);
+        clock::unix().since(Millis(time)) > AGE_MAX
+    }
+
+    /// Whether the holder is running. Returns `None` unless it ran on this host and in this PID namespace.
+    fn is_running(&self) -> Option<bool> {
+        (field(&self.text, "namespace")? == pid_namespace()?).then_some(())?;
+        let started = field(&self.text, "started").filter(|started| !started.is_empty())?;
+        Some(start_time(field(&self.text, "pid")?).as_deref() == Some(started))
+    }
+}
+
+/// Identifies the processes that this one can see: those of this boot, PID namespace and user.
+fn pid_namespace() -> Option<String> {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let namespace = fs::read_link("/proc/self/ns/pid").ok()?;
+    Some(format!("{}/{}/{}", boot.trim(), namespace.display(), rustix::process::getuid().as_raw()))
+}
+
+/// The start time of a process that has not exited, which distinguishes it from a later process with the same ID.
+fn start_time(pid: &str) -> Option<String> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.parse::<u32>().ok()?)).ok()?;
+    let mut fields = stat.rsplit(')').next()?.split_whitespace();
+    fields.next().filter(|state| *state != "Z")?;
+    fields.nth(18).map(str::to_owned)
+}

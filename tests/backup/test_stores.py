@@ -1,0 +1,150 @@
+"""Backups through real HTTP to stores that are strict, far away or shared, and to directories that are full."""
+
+import os
+import shutil
+import subprocess
+import time
+
+from harness import REDOUBT, Case, free_port, wait_for
+from mocks import Bucket, Redirect
+
+STORE = "s3://bucket/prefix"
+
+
+class ObjectStores(Case):
+    def test_large_snapshots_are_uploaded_in_equal_parts_and_imported_from_the_bucket(self):
+        bucket, server, target = self.use(Bucket()), self.server(), self.server()
+        for number in range(25):
+            server("SET", number, os.urandom(1_000_000 + number))
+        self.backup("run", STORE, server.address, "--once")
+        self.assertEqual(sum("partNumber" in query for _, _, query, _ in bucket.requests), 3)
+        snapshot = next(name for name in bucket.objects if name.endswith(".rdb"))
+        self.backup("restore", f"s3://bucket/{snapshot}", target.address)
+        self.assertEqual(target("STRLEN", 24), 1_000_024)
+
+    def test_proxies_and_redirects_are_followed(self):
+        bucket = self.use(Bucket())
+        closed = f"http://127.0.0.1:{free_port()}"
+        for env in (
+            {"AWS_ENDPOINT_URL": closed, "HTTP_PROXY": bucket.url},
+            {"AWS_ENDPOINT_URL": closed, "AWS_PROXY_URL": bucket.url},
+            {"HTTP_PROXY": closed, "NO_PROXY": "127.0.0.1"},
+            {"AWS_ENDPOINT_URL": Redirect(bucket).url},
+        ):
+            self.backup("list", STORE, env=env)
+        bucket.requests.clear()
+        self.backup("list", STORE, code=1, env={"AWS_ALLOW_HTTP": "false"})
+        self.assertEqual(bucket.requests, [])
+
+    def test_only_a_trusted_certificate_with_the_right_name_is_accepted(self):
+        tls = self.certificate()
+        bucket = self.use(Bucket(tls))
+        by_name = {"AWS_ENDPOINT_URL": bucket.url.replace("127.0.0.1", "localhost"), "AWS_CA_BUNDLE": tls[0]}
+        for env in ({"SSL_CERT_FILE": self.file("empty", ""), "SSL_CERT_DIR": "/nonexistent"}, by_name):
+            self.assertIn("certificate", self.backup("list", STORE, code=1, env=env))
+        self.assertEqual(bucket.requests, [])
+        for variable in ("SSL_CERT_FILE", "AWS_CA_BUNDLE"):
+            self.backup("list", STORE, env={variable: tls[0]})
+
+    def test_the_lease_admits_one_writer_with_or_without_conditional_writes(self):
+        for has_conditions in (True, False):
+            bucket, server = self.use(Bucket()), self.server()
+            bucket.has_conditions = has_conditions
+            first = self.run_backup(STORE, server)
+            self.assertIn(f"process {first.pid} on", self.backup("run", STORE, server.address, code=1))
+            first.kill()
+            first.wait()
+            second = self.run_backup(STORE, server)
+            second.terminate()
+            self.assertEqual((second.wait(), "prefix/lease" in bucket.objects), (0, False))
+
+    def test_a_writer_on_another_host_is_refused_while_the_lease_is_renewed(self):
+        self.use(Bucket())
+        server = self.server()
+        self.run_backup(STORE, server)
+        isolated = self.spawn("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", REDOUBT, "backup", "run", STORE)
+        self.assertEqual(isolated.wait(60), 1)
+        self.assertIn("Waiting for the lease", isolated.log())
+
+    def test_the_log_survives_an_outage_and_the_failure_is_reported_once(self):
+        bucket, server = self.use(Bucket()), self.server()
+        process = self.run_backup(STORE, server)
+        bucket.is_down = True
+        wait_for("the report", lambda: server("INCR", "n") and "Failed to store the log" in process.log())
+        bucket.is_down = False
+        self.backup("sync", STORE, server.address)
+        self.assertEqual(process.log().count("Failed to store the log"), 1)
+        self.assertEqual(self.restored(STORE)("GET", "n"), server("GET", "n"))
+
+    def test_an_encrypted_backup_keeps_up_with_a_distant_store(self):
+        bucket, server = self.use(Bucket()), self.server()
+        bucket.latency = 0.2
+        key = "--key-file", self.file("key", "passphrase")
+        self.run_backup(STORE, server, *key)
+        start, written, lags = time.monotonic(), [], []
+        for step in range(240):
+            # 2 MB/s for 12 s.
+            time.sleep(max(0, start + step / 20 - time.monotonic()))
+            server("SET", "k", b"x" * 100_000)
+            written.append(time.monotonic())
+            ends = [int(name.split("-")[2]) for name in list(bucket.objects) if "/log-" in name]
+            lags.append(written[-1] - written[min(step, max(ends, default=0) // 100_000)])
+        print(f"recovery point at 200 ms per request: at most {max(lags):.2f} s behind")
+        # The bound detects a backlog that grows; the printed figure is the measurement.
+        self.assertLess(lags[-1], 6)
+        self.assertEqual(self.restored(STORE, *key)("STRLEN", "k"), 100_000)
+
+
+class Directories(Case):
+    def test_retention_makes_room_on_a_full_disk(self):
+        disk, server = self.directory / "disk", self.server()
+        disk.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=7m", "none", disk], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", disk])
+        server("SET", "k", os.urandom(2_000_000))
+        for code in (0, 0, 0, 1):
+            self.backup("run", disk, server.address, "--once", code=code)
+        subprocess.run(["dd", "if=/dev/zero", f"of={disk}/filler"], capture_output=True)
+        before = set(disk.glob("*/backup"))
+        self.spawn(REDOUBT, "backup", "run", disk, server.address, "--keep", "1s", "--every", "2s")
+        wait_for("a new backup", lambda: set(disk.glob("*/backup")) - before)
+
+    def test_the_root_of_a_volume_works_for_an_unprivileged_user(self):
+        volume, server = self.directory / "volume", self.server()
+        (volume / "lost+found").mkdir(0o700, parents=True)
+        os.chown(volume, 65534, 65534)
+        self.directory.chmod(0o755)
+        user = {"program": shutil.copy(REDOUBT, self.directory), "user": 65534}
+        self.file("key", "passphrase")
+        for arguments in (("run", volume, server.address, "--once"), ("verify", volume)):
+            self.backup(*arguments, "--key-file", "key", **user)
+
+
+class OtherTools(Case):
+    def test_age_and_redis_check_rdb_read_an_encrypted_snapshot(self):
+        server, age = self.server(), os.environ["AGE"]
+        server("SET", "k", "v")
+        subprocess.run([f"{age}-keygen", "-o", self.directory / "identity"], check=True, capture_output=True)
+        self.file("passphrase", "a passphrase\n")
+        for key, identity in (("identity", "identity"), ("passphrase", "passphrase.store/key.age")):
+            self.backup("run", f"{key}.store", server.address, "--once", "--key-file", key)
+            (snapshot,) = self.directory.glob(f"{key}.store/*/snapshot.rdb")
+            # `age` reads a passphrase only from a terminal.
+            decrypt = ["script", "-qec", f"{age} --decrypt --identity {identity} -o {key}.rdb {snapshot}", "/dev/null"]
+            subprocess.run(decrypt, input=b"a passphrase\n", cwd=self.directory, check=True, capture_output=True)
+            checker = os.path.join(os.path.dirname(os.environ["REDIS8"]), "redis-check-rdb")
+            self.assertIn("1 keys read", subprocess.check_output([checker, self.directory / f"{key}.rdb"], text=True))
+
+    def test_what_only_redis_8_understands_is_restored_or_left_alone(self):
+        redis = self.server(program=[os.environ["REDIS8"]])
+        redis("VADD", "vectors", "VALUES", 2, 1, 2, "first")
+        process = self.run_backup("store", redis)
+        self.backup("verify", "store")
+        self.backup("restore", "store", redis.address, "--flush")
+        self.assertEqual(redis("VCARD", "vectors"), 1)
+        redis("VADD", "vectors", "VALUES", 2, 3, 4, "second")
+        self.backup("sync", "store", redis.address)
+        process.terminate()
+        self.assertIn("VADD", self.backup("verify", "store", code=1))
+        self.backup("restore", "store", redis.address, "--flush", code=1)
+        self.assertEqual(redis("VCARD", "vectors"), 2)
