@@ -74,6 +74,15 @@ pub(crate) fn has_blanks(text: &[u8]) -> bool {
     text.iter().any(|byte| *byte == 0 || *byte == 0x0b || byte.is_ascii_whitespace())
 }
 
+/// Whether `word`, which ends with a parenthesis, is a key or channel pattern that does not close its selector. That is so
+/// if a later rule that is not a pattern closes a selector before another one opens, which would otherwise be an error.
+fn is_pattern_in_selector<'w>(word: &[u8], later: impl Iterator<Item = &'w [u8]>) -> bool {
+    let is_pattern = |word: &[u8]| matches!(word.first(), Some(b'~' | b'%' | b'&'));
+    let closes = |word: &[u8]| matches!(word.first(), Some(b'+' | b'-')) && word.ends_with(b")");
+    is_pattern(word.strip_prefix(b"(").unwrap_or(word))
+        && later.take_while(|word| !word.starts_with(b"(")).any(closes)
+}
+
 /// Puts selectors together that are spread over several words.
 ///
 /// # Errors
@@ -82,14 +91,16 @@ pub(crate) fn merged<W: AsRef<[u8]>>(words: &[W]) -> Result<Vec<Vec<u8>>, SetErr
     let mut rules = Vec::with_capacity(words.len());
     let mut open: Option<Vec<u8>> = None;
     let mut first = &[][..];
-    for word in words.iter().map(AsRef::as_ref) {
+    for (index, word) in words.iter().map(AsRef::as_ref).enumerate() {
         let rule = if let Some(begun) = open.take() {
             [&begun, &b" "[..], word].concat()
         } else {
             first = word;
             word.to_vec()
         };
-        if rule.starts_with(b"(") && !word.ends_with(b")") {
+        let later = words.iter().skip(index + 1).map(AsRef::as_ref);
+        if rule.starts_with(b"(") && (!word.ends_with(b")") || is_pattern_in_selector(word, later))
+        {
             open = Some(rule);
         } else {
             rules.push(rule);

@@ -14,48 +14,19 @@
 //!
 //! Format version 2 has no `position`, and records a new replication ID in an empty object named `history-OFFSET-ID`.
 
+use crate::fields::{field, number};
+use crate::naming::time_of;
 use crate::segment::Segment;
 use crate::store::Store;
 use crate::time;
 use base::{Millis, Offset, RunId};
-use chrono::NaiveDateTime;
 use std::{fmt, io};
 
 pub(crate) const SNAPSHOT: &str = "snapshot.rdb";
 pub(crate) const DESCRIPTION: &str = "backup";
 pub(crate) const POSITION: &str = "position";
-const NAME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 /// How often a log with a missing segment is listed: a listing that overlaps a compaction can miss segments.
 const LISTINGS_MAX: usize = 3;
-
-/// The name of a backup whose snapshot was taken at `time`.
-pub(crate) fn name(time: Millis) -> String {
-    time::utc(time).format(NAME_FORMAT).to_string()
-}
-
-/// The inverse of [`name`].
-pub(crate) fn time_of(name: &str) -> Option<Millis> {
-    let time = NaiveDateTime::parse_from_str(name, NAME_FORMAT).ok()?;
-    u64::try_from(time.and_utc().timestamp_millis()).ok().map(Millis)
-}
-
-/// Joins two parts of an object's name, either of which may be empty.
-pub(crate) fn path(directory: &str, name: &str) -> String {
-    match (directory, name) {
-        ("", one) | (one, "") => one.to_owned(),
-        _ => format!("{directory}/{name}"),
-    }
-}
-
-/// The value in the line `NAME VALUE` of a text object.
-pub(crate) fn field<'t>(text: &'t str, name: &str) -> Option<&'t str> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
-}
-
-/// The numeric value in the line `NAME VALUE` of a text object.
-pub(crate) fn number(text: &str, name: &str) -> Option<u64> {
-    field(text, name)?.parse().ok()
-}
 
 /// The names of all backups, including incomplete ones, oldest first.
 pub(crate) fn names(store: &Store) -> io::Result<Vec<String>> {

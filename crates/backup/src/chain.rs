@@ -5,6 +5,8 @@
 
 use crate::archive::{self, Backup, Position, Snapshot};
 use crate::log::Arrival;
+use crate::naming;
+use crate::output;
 use crate::progress::Progress;
 use crate::segment::{CRC, Checksum};
 use crate::source::Source;
@@ -213,6 +215,10 @@ impl Chain {
         if now >= self.next_query {
             self.next_query = now + QUERY_PERIOD;
             self.query_offset();
+            if self.current.as_ref().is_some_and(|current| current.watermark.is_server_stale()) {
+                self.connection = None;
+                self.machine.handle_closed(now, "the replica has lost its primary");
+            }
         }
         Ok(())
     }
@@ -220,7 +226,7 @@ impl Chain {
     fn perform(&mut self) -> io::Result<()> {
         while let Some(action) = self.machine.poll_action() {
             match action {
-                Action::Log(psync::Level::Warning, text) => crate::warn(&text),
+                Action::Log(psync::Level::Warning, text) => output::warn(&text),
                 Action::Connect(_) => self.needs_connection = true,
                 Action::Send(bytes) => {
                     let sent = self.connection.as_mut().map(|(_, client)| client.send_raw(&bytes));
@@ -320,7 +326,7 @@ impl Chain {
         length: Option<u64>,
     ) -> io::Result<()> {
         let position = Position { replid, offset, time: clock::unix() };
-        let name = archive::name(position.time);
+        let name = naming::name(position.time);
         let (store, size_hint) =
             (self.store.within(&name), length.or_else(|| self.estimate_size()));
         let upload = store.create(archive::SNAPSHOT, size_hint);
@@ -358,7 +364,7 @@ impl Chain {
             return Ok(());
         };
         if let Err(error) = self.close_log(true) {
-            crate::warn(&format!("Failed to close the log of the previous backup: {error}"));
+            output::warn(&format!("Failed to close the log of the previous backup: {error}"));
         }
         let store = self.store.within(&name);
         upload.finish().map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?;

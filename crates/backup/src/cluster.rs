@@ -8,11 +8,12 @@ mod watcher;
 
 use crate::archive;
 use crate::maps::{self, Line, Map};
+use crate::naming;
 use crate::options::Run;
+use crate::output::warn;
 use crate::run::{self, Job};
 use crate::source::{Members, Shard, Source};
 use crate::store::Store;
-use crate::warn;
 use base::{Millis, Offset, clock};
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -46,7 +47,7 @@ pub(crate) fn is_wanted(
     if directories.iter().any(|name| name == maps::FOLDER) {
         return Ok(true);
     }
-    if directories.iter().any(|name| archive::time_of(name).is_some()) {
+    if directories.iter().any(|name| naming::time_of(name).is_some()) {
         return Ok(false);
     }
     let (began, mut said) = (clock::monotonic(), String::new());
@@ -159,7 +160,7 @@ pub(crate) fn run(store: &Store, job: Job<'_>, stops: &AtomicBool) -> Result<(),
     let maps = maps::read(store).map_err(unreadable)?;
     let names = store.list().map_err(unreadable)?.directories;
     let mut folders = Vec::new();
-    for name in names.iter().filter(|name| maps::is_shard(name)) {
+    for name in names.iter().filter(|name| naming::is_shard(name)) {
         let shard = store.within(name);
         let backups = archive::names(&shard).and_then(|names| archive::newest(&shard, &names, 1));
         let history = backups
@@ -245,7 +246,7 @@ impl Herd<'_, '_> {
         for (primary, chosen) in primaries.into_iter().zip(chosen) {
             let at = chosen.unwrap_or(self.folders.len());
             if chosen.is_none() {
-                let name = maps::new_shard();
+                let name = naming::new_shard();
                 self.folders.push(Folder::new(name, String::new(), Slots::default()));
             }
             let folder = &mut self.folders[at];

@@ -1,6 +1,7 @@
 //! Backups for tests. Their stream is a series of equal commands, and offsets are counted in commands.
 
 use crate::archive::{self, Backup, Position, Snapshot};
+use crate::naming;
 use crate::replay;
 use crate::segment::{Segment, SegmentWriter};
 use crate::store::Store;
@@ -25,7 +26,7 @@ pub(crate) struct Fixture {
 impl Fixture {
     /// A backup whose snapshot was taken at `time`, after `start` commands.
     pub(crate) fn new(root: &Store, time: u64, start: u64) -> Fixture {
-        let name = archive::name(Millis(time));
+        let name = naming::name(Millis(time));
         let position =
             Position { replid: RunId::zero(), offset: offset(start), time: Millis(time) };
         let store = root.within(&name);

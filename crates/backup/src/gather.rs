@@ -3,6 +3,7 @@
 //! Memory and disk hold one source at a time.
 
 use crate::maps::{self, Map, Take};
+use crate::output;
 use crate::scratch::ScratchServer;
 use crate::search::{self, Pattern};
 use crate::selection::Selection;
@@ -56,7 +57,7 @@ fn unreachable(moment: Moment, reason: &str) -> String {
 pub(crate) fn select(store: &Store, goal: &Goal) -> Result<Selection, String> {
     if let Some(pattern) = &goal.before {
         let found = search::last(store, pattern, goal.time)?.ok_or_else(|| pattern.not_found())?;
-        crate::print(&format!("Restoring to just before {}\n", found.line));
+        output::print(&format!("Restoring to just before {}\n", found.line));
         return Ok(found.selection);
     }
     let Some(moment) = goal.time else {
@@ -132,7 +133,7 @@ fn cluster_moment(
         let first = matches.iter().map(|(_, found)| found.selection.time).min().unwrap_or(last);
         for (shard, found) in matches.into_iter().filter(|(_, found)| found.selection.time == first)
         {
-            crate::print(&format!("Restoring to just before {}\n", found.line));
+            output::print(&format!("Restoring to just before {}\n", found.line));
             fixed.insert(shard, found.selection);
         }
         return Ok((Moment::exactly(first), fixed));

@@ -14,13 +14,16 @@ mod archive;
 mod chain;
 mod cluster;
 mod compaction;
+mod fields;
 #[cfg(test)]
 mod fixtures;
 mod gather;
 mod list;
 mod log;
 mod maps;
+mod naming;
 mod options;
+mod output;
 mod parallel;
 mod progress;
 mod replay;
@@ -45,9 +48,9 @@ mod writer;
 use gather::{Goal, Source};
 use maps::Map;
 use options::{Destination, Request, Target, Task};
+use output::{print, warn};
 use servers::Servers;
 use std::ffi::{OsStr, OsString};
-use std::io::{self, Write};
 use store::{Location, Store};
 use wireclient::Way;
 
@@ -86,16 +89,6 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
             1
         }
     }
-}
-
-fn print(text: &str) {
-    // A closed standard output must not stop the backup.
-    let _ = io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush());
-}
-
-fn warn(text: &str) {
-    // A closed standard error cannot be reported.
-    let _ = io::stderr().write_all(format!("redoubt backup: {text}\n").as_bytes());
 }
 
 /// Performs `task`, and returns the text to print.

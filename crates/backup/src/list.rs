@@ -1,6 +1,7 @@
 //! `redoubt backup list`: one row for each backup, followed by its gaps if it has any.
 
 use crate::archive::{self, Backup};
+use crate::naming;
 use crate::store::Store;
 use crate::verification::Verified;
 use crate::{parallel, selection, time};
@@ -47,8 +48,11 @@ pub(crate) fn run(store: &Store, shards: &[String]) -> io::Result<String> {
                 let _ = write!(text, "; {} more gaps", own.len() - GAPS_MAX);
             }
             let (size, end) = (bytes(backup.snapshot.bytes), time::seconds(backup.end.time));
-            rows.push((archive::path(shard, &backup.name), size, end, text));
+            rows.push((naming::path(shard, &backup.name), size, end, text));
         }
+    }
+    if rows.is_empty() {
+        crate::output::warn("The store has no backups; check its address");
     }
     let width = rows.iter().map(|row| row.0.len() + 2).max().unwrap_or(0).max(22);
     let mut table =

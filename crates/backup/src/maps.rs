@@ -15,10 +15,10 @@
 //! Nothing is kept of a shard before somebody has looked whose slots are whose since it came: so the newest of these knows
 //! of every move that is in the logs.
 
+use crate::naming::{self, SHARD};
+use crate::parallel;
 use crate::store::Store;
-use crate::{archive, parallel};
-use base::random::Random;
-use base::{Millis, RunId};
+use base::Millis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::io;
@@ -26,23 +26,8 @@ use wireclient::slots::Slots;
 
 /// The folder of these.
 pub(crate) const FOLDER: &str = "slots";
-/// How the folders of shards begin, and how many letters follow.
-const SHARD: &str = "shard-";
-const LETTERS: usize = 12;
 /// What one shard has sent to another is in the backup of both by then.
 const APART: Millis = Millis(2_000);
-
-/// A name for the folder of another shard.
-pub(crate) fn new_shard() -> String {
-    let id = RunId::generate(&mut Random::from_system()).to_string();
-    format!("{SHARD}{}", id.get(..LETTERS).unwrap_or_default())
-}
-
-/// Whether a folder of that name is a shard's.
-pub(crate) fn is_shard(name: &str) -> bool {
-    let is_digit = |letter: char| letter.is_ascii_hexdigit();
-    name.strip_prefix(SHARD).is_some_and(|id| id.len() == LETTERS && id.chars().all(is_digit))
-}
 
 /// A shard at some moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +86,7 @@ impl Line {
 impl Map {
     /// The name of its object.
     pub(crate) fn object(&self) -> String {
-        format!("{FOLDER}/{}", archive::name(self.time))
+        format!("{FOLDER}/{}", naming::name(self.time))
     }
 
     /// Keeps it.
@@ -135,7 +120,7 @@ impl Map {
 pub(crate) fn read(store: &Store) -> io::Result<Vec<Map>> {
     let store = store.within(FOLDER);
     let mut names = store.list()?.objects;
-    names.retain(|name| archive::time_of(name).is_some());
+    names.retain(|name| naming::time_of(name).is_some());
     // Retention may remove an old map after the listing.
     Ok(parallel::map(&names, |name| store.parse(name, Map::parse))?.into_iter().flatten().collect())
 }

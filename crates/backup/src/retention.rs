@@ -4,6 +4,8 @@
 //! backups and the newest verified one. Retention reads only backups older than the period.
 
 use crate::archive::{self, Backup, Snapshot};
+use crate::naming;
+use crate::output;
 use crate::store::Store;
 use crate::verification::Summary;
 use base::Millis;
@@ -12,7 +14,7 @@ use std::io;
 /// Removes the backups that no time from `since` on needs. Returns early when `is_stopped` returns true.
 pub(crate) fn run(store: &Store, since: Millis, is_stopped: impl Fn() -> bool) -> io::Result<()> {
     let mut old = archive::names(store)?;
-    old.retain(|name| archive::time_of(name).is_some_and(|time| time <= since));
+    old.retain(|name| naming::time_of(name).is_some_and(|time| time <= since));
     while old.len() > 1
         && let Some(base) = old.pop()
     {
@@ -26,7 +28,7 @@ pub(crate) fn run(store: &Store, since: Millis, is_stopped: impl Fn() -> bool) -
                 // Without its description, what remains after an interruption is not listed, and is removed later.
                 store.within(name).remove([archive::DESCRIPTION.to_owned()])?;
                 store.clear(name)?;
-                crate::print(&format!("Removed the backup {}\n", store.path(name)));
+                output::print(&format!("Removed the backup {}\n", store.path(name)));
             }
         }
         break;
@@ -46,7 +48,7 @@ mod tests {
         for second in [100, 200, 300, 400] {
             Fixture::new(&store, second * 1000, 0).append(second * 1000 + 110_000, 1);
         }
-        let name = |second: &u64| archive::name(Millis(second * 1000));
+        let name = |second: &u64| naming::name(Millis(second * 1000));
         // Snapshots that were interrupted.
         for second in [150, 350] {
             store.within(&name(&second)).put(archive::SNAPSHOT, b"").unwrap();

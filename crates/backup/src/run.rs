@@ -5,12 +5,14 @@
 
 use crate::archive::{self, Backup};
 use crate::chain::Chain;
+use crate::naming;
 use crate::options::Run;
+use crate::output::{print, warn};
 use crate::source::Source;
 use crate::store::{Location, Store};
 use crate::told::{Progress, Told};
 use crate::verification::Summary;
-use crate::{cluster, print, retention, warn};
+use crate::{cluster, retention};
 use base::{Millis, clock};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::io;
@@ -215,7 +217,7 @@ impl Supervisor<'_, '_> {
             }
             let has_backup = self.workers.last().is_some_and(|worker| worker.stored() > 0);
             is_complete |= has_backup;
-            let last_snapshot = archive::time_of(&told.of(self.shard).name).unwrap_or_default();
+            let last_snapshot = naming::time_of(&told.of(self.shard).name).unwrap_or_default();
             match &self.workers[..] {
                 // A shard continues until all shards are complete, because slots may move between them.
                 [_] if options.once.is_some() && has_backup && self.shard.is_empty() => break,
@@ -262,7 +264,7 @@ impl Supervisor<'_, '_> {
                     state.start.store(stored, Ordering::Release);
                     print(&format!(
                         "The snapshot {} is complete; storing the changes after it\n",
-                        archive::path(shard, name)
+                        naming::path(shard, name)
                     ));
                 }
                 state.stored.store(stored, Ordering::Release);

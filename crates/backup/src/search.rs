@@ -1,6 +1,8 @@
 //! Searches the log: `redoubt backup log` prints its commands, and `restore --before` finds the last one that matches.
 
 use crate::archive::{self, Backup, SNAPSHOT};
+use crate::naming;
+use crate::output;
 use crate::segment::Command;
 use crate::selection::Selection;
 use crate::store::Store;
@@ -95,7 +97,7 @@ impl Entry<'_> {
         format!(
             "{} {} {command}",
             time::millis(self.time),
-            archive::path(shard, &format!("db{}", self.db))
+            naming::path(shard, &format!("db{}", self.db))
         )
     }
 }
@@ -140,7 +142,7 @@ pub(crate) fn last(
     let until = until.map_or(Millis(u64::MAX), |moment| moment.last);
     let search = || {
         for name in
-            archive::names(store)?.iter().rev().filter(|name| archive::time_of(name) <= Some(until))
+            archive::names(store)?.iter().rev().filter(|name| naming::time_of(name) <= Some(until))
         {
             let Some(backup) = Backup::load(store, name)? else { continue };
             // The missing part may hold a later match.
@@ -206,7 +208,7 @@ fn entries(
 ) -> io::Result<()> {
     let mut previous: Option<Backup> = None;
     for name in
-        archive::names(store)?.iter().filter(|name| archive::time_of(name) <= Some(*times.end()))
+        archive::names(store)?.iter().filter(|name| naming::time_of(name) <= Some(*times.end()))
     {
         let Some(backup) = Backup::load(store, name)? else { continue };
         let overlapping =
@@ -222,7 +224,7 @@ fn entries(
             })?;
         }
         if let Some(damage) = backup.damage() {
-            crate::warn(&format!("The backup {} has a {damage}", store.path(name)));
+            output::warn(&format!("The backup {} has a {damage}", store.path(name)));
         }
         if backup.end.offset >= seen {
             previous = Some(backup);

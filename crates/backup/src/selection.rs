@@ -4,6 +4,7 @@
 //! cover is reported as a [`Selection::shortfall`].
 
 use crate::archive::{self, Backup, Gap};
+use crate::naming;
 use crate::store::Store;
 use crate::time::{self, Moment};
 use base::{Millis, Offset, clock};
@@ -80,9 +81,8 @@ impl Selection {
     pub(crate) fn at(store: &Store, moment: Moment) -> Result<Option<Selection>, String> {
         let load = || {
             let names = archive::names(store)?;
-            let (before, after) = names.split_at(
-                names.partition_point(|name| archive::time_of(name) <= Some(moment.last)),
-            );
+            let (before, after) = names
+                .split_at(names.partition_point(|name| naming::time_of(name) <= Some(moment.last)));
             let mut backups = archive::newest(store, before, CANDIDATES)?;
             let next =
                 after.iter().find_map(|name| Backup::load(store, name).transpose()).transpose()?;

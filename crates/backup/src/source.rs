@@ -102,9 +102,10 @@ impl Source {
                         .call(&["INFO", "replication"])
                         .map_err(|error| format!("{server}: {error}"))?;
                     // A server that has moved to another shard has another replication ID.
-                    let is_member = reply
-                        .as_text()
-                        .is_some_and(|text| info::field(&text, "master_replid") == Some(&replid));
+                    let is_member = reply.as_text().is_some_and(|text| {
+                        info::field(&text, "master_replid") == Some(&replid)
+                            && info::field(&text, "master_link_status") != Some("down")
+                    });
                     is_member
                         .then_some(client)
                         .ok_or_else(|| format!("{server} is not in sync with the shard's primary"))

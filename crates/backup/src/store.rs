@@ -11,7 +11,7 @@ mod http;
 mod lease;
 mod legacy;
 
-use crate::{archive, maps};
+use crate::naming;
 use cloud::Cloud;
 use directory::Directory;
 use encryption::{Keys, Secret};
@@ -167,7 +167,7 @@ pub(crate) fn read_file(address: &OsStr) -> io::Result<Box<dyn Read + Send>> {
 fn split(address: &OsStr) -> (&OsStr, Option<&str>) {
     let text = address.to_str().map(|text| text.trim_end_matches('/')).unwrap_or_default();
     let (outer, name) = text.rsplit_once('/').unwrap_or((".", text));
-    if maps::is_shard(name) { (OsStr::new(outer), Some(name)) } else { (address, None) }
+    if naming::is_shard(name) { (OsStr::new(outer), Some(name)) } else { (address, None) }
 }
 
 impl Store {
@@ -183,13 +183,17 @@ impl Store {
 
     /// The name of an object relative to the root of the store, as messages show it.
     pub(crate) fn path(&self, name: &str) -> String {
-        archive::path(&self.prefix, name)
+        naming::path(&self.prefix, name)
+    }
+
+    /// The name of this directory in messages.
+    pub(crate) fn label(&self) -> String {
+        if self.prefix.is_empty() { "the store".to_owned() } else { self.prefix.clone() }
     }
 
     /// Adds the operation and the object's name to an error.
     pub(crate) fn failed(&self, operation: &str, name: &str, error: &io::Error) -> io::Error {
-        let path = Some(self.path(name)).filter(|path| !path.is_empty());
-        let path = path.unwrap_or_else(|| "the store".to_owned());
+        let path = self.within(name).label();
         io::Error::new(error.kind(), format!("cannot {operation} {path}: {}", base::reason(error)))
     }
 

@@ -5,7 +5,8 @@
 //! verified         the newest verified backup and the time of the last verification, for retention and the metrics
 //! ```
 
-use crate::archive::{self, Backup, field, number};
+use crate::archive::{self, Backup};
+use crate::fields::{field, number};
 use crate::scratch::ScratchServer;
 use crate::selection::Selection;
 use crate::store::Store;
@@ -83,7 +84,8 @@ pub(crate) fn verify(store: &Store, name: Option<&str>) -> Result<String, String
                 backup.ok_or_else(|| format!("there is no backup {}", store.path(name)))?;
             Selection::end_of(store, backup)?
         }
-        None => Selection::latest(store)?.ok_or("there is no backup to verify")?,
+        None => Selection::latest(store)?
+            .ok_or_else(|| format!("there is no backup in {}", store.label()))?,
     };
     let (keys, digest) = ScratchServer::restore(&selection, &env::temp_dir())?.content()?;
     let (name, now) = (&selection.backup.name, clock::unix());

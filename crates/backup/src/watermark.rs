@@ -31,6 +31,8 @@ pub(crate) struct Watermark {
     received_until: Millis,
     /// Whether the stream may still contain changes from before the connection was made.
     is_catching_up: bool,
+    /// The monotonic time since which the server, a replica, has been disconnected from its primary.
+    link_down_since: Option<Millis>,
 }
 
 impl Watermark {
@@ -44,11 +46,13 @@ impl Watermark {
             received,
             received_until: until,
             is_catching_up: true,
+            link_down_since: None,
         }
     }
 
     /// Changes the server that sends the stream.
     pub(crate) fn set_server(&mut self, server: Option<HostPort>) {
+        self.link_down_since = None;
         (self.server, self.client, self.pending, self.is_catching_up) = (server, None, None, true);
     }
 
@@ -58,6 +62,11 @@ impl Watermark {
             let time = clock::unix();
             self.pending = self.server_offset(way).map(|offset| (time, offset));
         }
+    }
+
+    /// Whether the server has been without its primary for so long that another server should be tried.
+    pub(crate) fn is_server_stale(&self) -> bool {
+        self.link_down_since.is_some_and(|since| clock::monotonic().since(since) > DELAY_MAX)
     }
 
     pub(crate) fn is_pending(&self) -> bool {
@@ -99,7 +108,11 @@ impl Watermark {
         }
         let text = reply.as_text()?;
         // The offset of a replica that has lost its primary does not show the primary's changes.
-        (info::field(&text, "master_link_status") != Some("down")).then_some(())?;
+        if info::field(&text, "master_link_status") == Some("down") {
+            self.link_down_since.get_or_insert(clock::monotonic());
+            return None;
+        }
+        self.link_down_since = None;
         info::field(&text, "master_repl_offset")?.parse().ok().map(Offset)
     }
 }

@@ -7,6 +7,7 @@
 use crate::archive::{self, Position};
 use crate::compaction;
 use crate::log::{Batch, Log};
+use crate::output;
 use crate::segment::SegmentWriter;
 use crate::store::Store;
 use base::{Millis, Offset, RunId, clock};
@@ -134,14 +135,14 @@ impl LogWriter {
         if let Err(error) = result {
             let now = clock::monotonic();
             if self.reported.is_none_or(|reported| now.since(reported) >= REPORT_PERIOD) {
-                crate::warn(&format!("Failed to store the log, retrying: {error}"));
+                output::warn(&format!("Failed to store the log, retrying: {error}"));
                 self.reported = Some(now);
             }
             self.state = State::Failed(upload);
             return Ok(());
         }
         if self.reported.take().is_some() {
-            crate::warn("The store accepts the log again");
+            output::warn("The store accepts the log again");
         }
         if let Some(position) = upload.position {
             self.position_time = position.time;
@@ -191,7 +192,7 @@ impl LogWriter {
         self.compaction = Some(thread::spawn(move || {
             drop(previous.map(JoinHandle::join));
             if let Err(error) = compaction::run(&store, start, now) {
-                crate::warn(&format!(
+                output::warn(&format!(
                     "Failed to compact the log, which remains restorable: {error}"
                 ));
             }

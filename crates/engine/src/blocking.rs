@@ -12,11 +12,9 @@
 
 use crate::args::{OwnedRequest, Request};
 use crate::client::ClientInfo;
-use crate::command::CommandTable;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use resp::reply::{Protocol, Writer};
-use spec::Flag;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -110,14 +108,14 @@ impl Waiting {
 
     /// Whether the client only waits for another thread or node to execute its command, such as a script or MIGRATE.
     /// A blocking command is excluded even if it was forwarded: it may wait forever, and must end with its connection.
-    pub fn is_executing(&self, table: &CommandTable) -> bool {
-        let command = table.at(self.command);
+    /// `name` and `is_blocking` describe the command.
+    pub fn is_executing(&self, name: &str, is_blocking: bool) -> bool {
         let has_block_option = || {
             self.request.request().words().iter().any(|word| word.eq_ignore_ascii_case(b"block"))
         };
         // XREAD and XREADGROUP block only with that option.
-        let may_block = || !command.full_name.starts_with("xread") || has_block_option();
-        self.keys.is_empty() && !(command.flags.has(Flag::Blocking) && may_block())
+        let may_block = || !name.starts_with("xread") || has_block_option();
+        self.keys.is_empty() && !(is_blocking && may_block())
     }
 
     /// Monotonic time at which its request is to be run although nothing has changed.

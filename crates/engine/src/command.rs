@@ -4,6 +4,7 @@
 //! the pipeline wants to know of each: bits for the gates, the scope, the place of its statistics.
 
 use crate::args::{Args, Request};
+use crate::blocking::Waiting;
 use crate::context::Context;
 use crate::database_use::DatabaseUse;
 use crate::error::CommandResult;
@@ -171,6 +172,12 @@ pub struct CommandTable {
 }
 
 impl CommandTable {
+    /// See [`Waiting::is_executing`].
+    pub fn is_executing(&self, waiting: &Waiting) -> bool {
+        let command = self.at(waiting.command);
+        waiting.is_executing(&command.full_name, command.flags.has(Flag::Blocking))
+    }
+
     /// The table of `commands`, with some renamed (`rename-command`; an empty new name removes). The
     /// table lives as long as the process.
     pub fn new(commands: &[&'static Command], renamed: &[(Vec<u8>, Vec<u8>)]) -> CommandTable {

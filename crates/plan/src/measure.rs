@@ -14,7 +14,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 use wireclient::shard::Shard;
-use wireclient::{Login, Way, info};
+use wireclient::{Group, Login, Way, info};
 
 /// What a key takes in the table that finds it.
 const SLOT_BYTES: u64 = 10;
@@ -92,9 +92,15 @@ fn word(number: u64, bytes: usize) -> Vec<u8> {
 pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
     let way = Way::new(login)?;
     let shards = Shard::discover(&way, at)?;
+    // A sentinel has no data, and stands for its primary.
+    let is_sentinel = way.ask(at, &["INFO", "server"]).is_ok_and(|reply| {
+        reply.as_text().is_some_and(|text| info::field(&text, "redis_mode") == Some("sentinel"))
+    });
+    let primary =
+        is_sentinel.then(|| Group::find(&way, at, None)).transpose()?.map(|group| group.primary);
     let nodes = match &shards {
         Some(shards) => shards.iter().map(|shard| &shard.group.primary).collect(),
-        None => vec![at],
+        None => vec![primary.as_ref().unwrap_or(at)],
     };
     let samples = || nodes.iter().map(|node| sample(&way, node)).collect::<Result<Vec<_>, _>>();
     let before = samples()?;

@@ -75,6 +75,22 @@ impl Tls {
             None
         });
         *marks = now;
+        let now_s = base::clock::unix().0 / 1000;
+        let [server, client, _] = self.keeper.certificates();
+        let own =
+            server.iter().chain(client.iter().filter(|client| {
+                server.as_ref().is_none_or(|server| server.serial != client.serial)
+            }));
+        for certificate in
+            own.filter(|certificate| !(certificate.from_s..=certificate.until_s).contains(&now_s))
+        {
+            let problem =
+                if now_s < certificate.from_s { "is not valid yet" } else { "has expired" };
+            tracing::warn!(
+                "The TLS certificate with serial number {} {problem}; peers will reject it",
+                certificate.serial
+            );
+        }
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 
 use crate::failure::{Failure, Outcome, ensure};
 use crate::jobs::Job;
-use crate::{run, workspace};
+use crate::{parallel, run, workspace};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,9 +26,6 @@ const BINARIES: [&str; 9] = [
 pub const RELEASE: [&str; 6] = ["build", "--release", "--package", "redoubt", "--package", "sim"];
 /// Lints all targets.
 pub const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
-
-/// The test threads in each test binary. Many tests wait for a server.
-const TEST_THREADS: &str = "4";
 
 /// A compiled set of unit tests or integration tests.
 pub struct TestBinary {
@@ -60,7 +57,7 @@ pub fn tests() -> Outcome<Vec<TestBinary>> {
     if binaries.is_empty() {
         return Err(Failure::new("cargo reported no test binary"));
     }
-    binaries.sort_by_key(|binary| (!binary.target.starts_with("wire"), binary.name()));
+    binaries.sort_by_key(|binary| (!binary.starts_servers(), binary.name()));
     Ok(binaries)
 }
 
@@ -84,6 +81,10 @@ impl TestBinary {
         })
     }
 
+    fn starts_servers(&self) -> bool {
+        self.target == "wire"
+    }
+
     fn name(&self) -> String {
         let package = self.package.file_name().unwrap_or_default();
         format!("test {}/{}", package.display(), self.target)
@@ -98,8 +99,9 @@ impl TestBinary {
 
     /// The job that runs the tests, in the directory and with the environment that `cargo test` provides.
     pub fn job(&self) -> Job {
-        let mut job =
-            Job::new(&self.name(), &self.path, &["--quiet", "--test-threads", TEST_THREADS]);
+        // Tests that start servers mostly wait for them.
+        let threads = (parallel::cores() * if self.starts_servers() { 2 } else { 1 }).to_string();
+        let mut job = Job::new(&self.name(), &self.path, &["--quiet", "--test-threads", &threads]);
         job.command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
         job
     }

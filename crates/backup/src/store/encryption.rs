@@ -13,7 +13,7 @@
 
 use super::legacy::{self, LegacyKey};
 use super::{Store, Upload};
-use crate::{archive, maps};
+use crate::naming;
 use age::secrecy::{ExposeSecret, SecretString};
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, Encryptor, scrypt, x25519};
@@ -165,7 +165,7 @@ impl Keys {
             }));
         }
         secret.refuse_empty()?;
-        let is_backup = |name: &String| archive::time_of(name).is_some() || maps::is_shard(name);
+        let is_backup = |name: &String| naming::time_of(name).is_some() || naming::is_shard(name);
         if listing.directories.iter().any(is_backup) {
             return Err(denied(format!(
                 "it has backups but no {KEY}; omit --key-file if they are not encrypted"

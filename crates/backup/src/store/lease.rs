@@ -7,7 +7,8 @@
 
 use super::Lease;
 use super::cloud::Cloud;
-use crate::archive::field;
+use crate::fields::field;
+use crate::output;
 use base::random::system_u64;
 use base::{Millis, clock};
 use object_store::path::Path;
@@ -127,7 +128,7 @@ impl Holder {
             None if !first.is_old() => {}
             _ => return Ok(Some(first)),
         }
-        crate::warn(&format!("Waiting for the lease of {} to expire", first.holder()));
+        output::warn(&format!("Waiting for the lease of {} to expire", first.holder()));
         for _ in 0..EXPIRY {
             thread::sleep(period);
             match self.read()? {

@@ -197,7 +197,7 @@ impl Running<'_> {
         let waits_for_key = matches!(connection.session.blocked, Some(Blocked::Keys(_)));
         let is_executing = matches!(
             &connection.session.blocked,
-            Some(Blocked::Keys(waiting)) if waiting.is_executing(&self.node.table)
+            Some(Blocked::Keys(waiting)) if self.node.table.is_executing(waiting)
         );
         let waits_for_copies = matches!(connection.session.blocked, Some(Blocked::Replicas { .. }));
         if matches!(outcome, Outcome::Blocked) && waits_for_copies {

@@ -332,11 +332,11 @@ impl Primary {
 
 impl Facts {
     /// What it needs. Valkey tells its version, and so do nodes of ours, which read both dialects and say who
-    /// they are.
+    /// they are. So does `redoubt backup`, which has no port, and whose snapshots Redis must be able to load.
     pub(super) fn kind(&self) -> Kind {
         let is_valkey = self.version.is_some_and(|version| version >= VALKEY_VERSION_MIN);
-        let dialect =
-            if is_valkey && self.peer.node.is_none() { Dialect::Valkey } else { Dialect::Redis };
+        let is_redoubt = self.peer.node.is_some() || self.port == 0;
+        let dialect = if is_valkey && !is_redoubt { Dialect::Valkey } else { Dialect::Redis };
         Kind { dialect, content: self.content }
     }
 

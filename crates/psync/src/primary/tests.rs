@@ -237,12 +237,21 @@ fn a_cut_is_for_those_who_read_one_dialect() {
     let mut primary = Primary::new(settings, History::new(id(b'a')));
     let node = "b".repeat(40);
     let told: [&[&[u8]]; 6] = [
-        &[b"capa", b"eof", b"version", b"9.1.2"],
-        &[b"capa", b"eof", b"version", b"8.1.0"],
+        &[b"capa", b"eof", b"version", b"9.1.2", b"listening-port", b"7"],
+        &[b"capa", b"eof", b"version", b"8.1.0", b"listening-port", b"7"],
         &[b"capa", b"eof"],
-        &[b"capa", b"eof", b"version", b"10.0.0"],
+        &[b"capa", b"eof", b"version", b"10.0.0", b"listening-port", b"7"],
         // One of ours, which reads either.
-        &[b"capa", b"eof", b"version", b"9.0.0", b"redoubt-node-id", node.as_bytes()],
+        &[
+            b"capa",
+            b"eof",
+            b"version",
+            b"9.0.0",
+            b"redoubt-node-id",
+            node.as_bytes(),
+            b"listening-port",
+            b"7",
+        ],
         &[b"version", b"new"],
     ];
     for (number, args) in (1..).zip(told) {

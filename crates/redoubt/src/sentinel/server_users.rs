@@ -4,6 +4,7 @@
 //! power: REPLICAOF or SLAVEOF for SENTINEL subcommands, PUBLISH on the hello channel for hello messages and votes, and
 //! the command of the same name for the rest. Users are looked up for each request, so changes apply immediately.
 
+use super::session::CLIENT_SUBCOMMANDS;
 use super::users::Asked;
 use acl::User;
 use base::HELLO_CHANNEL;
@@ -70,7 +71,12 @@ impl ServerUsers {
 
 /// Whether `request` is served without authentication.
 pub(super) fn is_discovery(request: &[Vec<u8>]) -> bool {
+    // Libraries send optional subcommands when they connect. They accept "unknown subcommand", but give up on NOAUTH.
+    let is_unknown = |name: &Vec<u8>| {
+        !CLIENT_SUBCOMMANDS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+    };
     is_among(DISCOVERY, request)
+        || (is_among("client", request) && request.get(1).is_some_and(is_unknown))
 }
 
 /// Whether `request` is a request for a vote.

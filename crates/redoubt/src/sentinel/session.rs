@@ -11,6 +11,7 @@ mod subscriptions;
 use super::client::Session;
 use super::server_users::is_vote;
 use super::users::Accounts;
+pub(super) use client::SUBCOMMANDS as CLIENT_SUBCOMMANDS;
 use resp::{Protocol, Writer};
 use std::borrow::Cow;
 

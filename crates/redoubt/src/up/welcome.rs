@@ -229,9 +229,9 @@ mod tests {
     #[test]
     fn the_shell_command_wraps_between_options() {
         let mut group = group::tests::group(6379, 3);
-        group.papers = Some(Papers::of(Path::new("/home/me/my project/redoubt-group")));
+        group.papers = Some(Papers::of(Path::new("/srv/app/my project/redoubt-group")));
         let command = cli(&group, &group.nodes[0], usize::MAX).concat();
-        assert!(command.ends_with(" --key '/home/me/my project/redoubt-group/tls/client.key'"));
+        assert!(command.ends_with(" --key '/srv/app/my project/redoubt-group/tls/client.key'"));
         for columns in [80, 100, 132] {
             let lines = cli(&group, &group.nodes[0], columns);
             assert!(lines.iter().all(|line| line.len() <= columns), "{lines:#?}");

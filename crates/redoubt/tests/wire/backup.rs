@@ -45,6 +45,9 @@ fn a_snapshot_is_kept_verified_and_restored() {
     let store = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", server.port);
     backup(&["run", &address, "--once"], store.path());
+    let snapshot =
+        fs::read_dir(store.path()).unwrap().flatten().find(|entry| entry.path().is_dir());
+    assert!(fs::read(snapshot.unwrap().path().join("snapshot.rdb")).unwrap().starts_with(b"REDIS"));
     // Nothing is left of it at the server.
     server.wait_for_info("connected_slaves", 0);
     let verified = backup(&["verify"], store.path());

@@ -63,6 +63,7 @@ fn waiting_clients_that_leave_are_freed() {
     waiting.send(&request(&["wait", "1", "0"]));
     let mut paused = server.connect();
     let mut control = server.connect();
+    control.call(&["set", "large", &"v".repeat(50_000)]);
     assert_eq!(
         control.call(&["client", "pause", "100000", "write"]),
         Value::Simple(b"OK".to_vec())
@@ -70,7 +71,7 @@ fn waiting_clients_that_leave_are_freed() {
     paused.send(&request(&["incr", "n"]));
     let mut draining = server.connect();
     server.wait_for_info("connected_clients", 5);
-    draining.send(&b"INFO\r\n".repeat(3_000));
+    draining.send(&b"GET large\r\n".repeat(300));
     drop((waiting, paused, draining));
     server.wait_for_info("connected_clients", 2);
     control.call(&["client", "unpause"]);

@@ -44,6 +44,11 @@ fn an_embedded_sentinel_requires_the_servers_password_for_changes() {
         let (server, port) = embedded(&settings);
         let state = || fs::read(server.dir.path().join(format!("sentinel-{port}.conf"))).unwrap();
         let (before, mut client, id) = (state(), connect(port), "a".repeat(40));
+        // redis-py 8 sends the first when it connects.
+        for optional in ["maint_notifications on", "tracking on", "capa redirect"] {
+            let reply = ask(&mut client, &format!("client {optional}"));
+            assert!(reply.contains("unknown subcommand"), "{reply}");
+        }
         let hello =
             format!("publish __sentinel__:hello 127.0.0.1,{port},{id},9,g,127.0.0.1,{port},9");
         let changes = "sentinel remove g;SENTINEL Reset *;sentinel set g quorum 1;sentinel failover g;\
@@ -144,6 +149,22 @@ fn saved_files_retain_their_mode_and_symbolic_link() {
             [file, state].map(|path| fs::metadata(path).unwrap().permissions().mode() & 0o777);
         assert_eq!(modes, [mode, 0o600]);
     }
+}
+
+#[test]
+fn a_selector_whose_pattern_ends_with_a_parenthesis_is_saved_and_loaded() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("users.acl"), "").unwrap();
+    let server = Server::start_in(dir, &["--aclfile", "users.acl"]).ok().unwrap();
+    let mut client = server.connect();
+    let rules = ["acl", "setuser", "u", "(+get ~cache:(eu))", "(+set ~a) &b))", "(+del ~c)", "~d)"];
+    assert_eq!(client.call(&rules).as_error(), None);
+    let before = client.call(&["acl", "getuser", "u"]);
+    assert_eq!(
+        (ask(&mut client, "acl save"), ask(&mut client, "acl load")),
+        ("OK".into(), "OK".into())
+    );
+    assert_eq!(client.call(&["acl", "getuser", "u"]), before);
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn a_file_whose_values_could_not_all_be_loaded_is_kept_when_another_takes_its_pl
     for (options, name, saves) in
         [(&[][..], "dump.rdb", "save"), (&APPENDS, "appendonlydir/base.rdb", "bgrewriteaof")]
     {
-        for (lost, count) in [(ODD_SET, 1), (OF_A_MODULE, 1), (&[][..], 0)] {
+        for (lost, count) in [(ODD_SET, 1), (OF_A_MODULE, 0), (&[][..], 0)] {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join(name);
             let folder = path.parent().unwrap().to_owned();

@@ -53,6 +53,15 @@ fn opaque_data_survives_a_full_sync_and_a_save_and_is_reported() {
 }
 
 #[test]
+fn only_values_that_redis_can_copy_are_copied() {
+    let server = start_with(&[b"\x07\x01v", VECTOR_SET, ARRAY], &[]);
+    let mut client = server.connect();
+    let refusal = client.call(&["copy", "v", "w"]);
+    assert_eq!(refusal.as_error().unwrap(), "ERR not supported for this module key");
+    assert_eq!(client.call(&["copy", "a", "b"]).as_integer(), Some(1));
+}
+
+#[test]
 fn opaque_keys_migrate() {
     let (source, target) =
         (start_with(&[b"\x07\x01v", VECTOR_SET, ARRAY], &[]), Server::start(&[]));

@@ -212,7 +212,11 @@ fn sync_waits_for_a_backup_that_reads_from_a_replica() {
     let run = Process(run.stdout(Stdio::null()).spawn().unwrap());
     site.write(&["set k 1"]);
     assert_eq!(replica.info("connected_slaves"), 1);
-    site.write(&["set k 2"]);
+    // The replica loses its primary for good, and the backup must move on before its own link times out.
+    replica.connect().call(&["config", "set", "masteruser", "backup", "masterauth", "wrong"]);
+    site.server.connect().call(&["client", "kill", "type", "replica"]);
+    site.server.connect().call(&["set", "k", "2"]);
+    site.backup(&["sync", &site.address, "--wait", "40s"]);
     drop(run);
     assert_eq!(restored(site.store.path(), &Server::start(&[]), &[], "0", &["k"]), "2");
 }

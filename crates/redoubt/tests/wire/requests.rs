@@ -123,15 +123,17 @@ fn large_values_go_in_and_out() {
     expected.clear();
     client.send(&request(&["set", "medium", &value[..2 << 20]]));
     client.expect(b"+OK\r\n");
-    let began = base::clock::monotonic();
     client.send(&b"GET medium\r\n".repeat(60));
-    for _ in 0..60 {
+    let mut read_reply = |_| {
+        let began = base::clock::monotonic();
         client.expect(format!("${}\r\n", 2 << 20).as_bytes());
         client.expect(&value.as_bytes()[..2 << 20]);
         client.expect(b"\r\n");
-    }
-    // Each of them once cost a whole sleep of the loop, a tenth of a second.
-    assert!(base::clock::monotonic().since(began).0 < 5_000);
+        base::clock::monotonic().since(began).0
+    };
+    // If each reply waited for the event loop's idle timeout of 100 ms, only the first few could be faster than that.
+    let durations: Vec<u64> = (0..60).map(&mut read_reply).collect();
+    assert!(durations.iter().filter(|ms| **ms < 80).count() > 10, "{durations:?}");
 }
 
 #[test]

@@ -754,8 +754,6 @@ fn a_tls_cluster_is_rolled_without_losing_a_write() {
     assert_eq!(increment(), 3);
     while roll.0.try_wait().unwrap().is_none() {
         increment();
-        // This limits the load; nothing depends on the duration.
-        std::thread::sleep(std::time::Duration::from_millis(100));
     }
     assert!(roll.0.wait().unwrap().success(), "{}", cluster.output());
     assert_eq!(increment(), 3);

@@ -19,7 +19,12 @@ pub fn check() -> Outcome<Vec<String>> {
         crates += &fs::read_to_string(entry?.path().join("Cargo.toml")).unwrap_or_default();
     }
     let mut findings = without_reason(&manifest, &document);
-    let unused = foreign(&manifest).filter(|name| !crates.contains(&format!("\n{name}.workspace")));
+    let is_used = |name: &str| {
+        [".workspace", " = { workspace"]
+            .iter()
+            .any(|form| crates.contains(&format!("\n{name}{form}")))
+    };
+    let unused = foreign(&manifest).filter(|name| !is_used(name));
     findings.extend(unused.map(|name| format!("{name}: no crate uses it")));
     Ok(findings)
 }

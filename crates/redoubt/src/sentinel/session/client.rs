@@ -4,7 +4,7 @@ use super::{Request, Target, Verdict, printable};
 use resp::Writer;
 
 /// What is answered.
-pub(super) const SUBCOMMANDS: [&str; 9] =
+pub(crate) const SUBCOMMANDS: [&str; 9] =
     ["getname", "id", "info", "kill", "list", "no-evict", "no-touch", "setinfo", "setname"];
 
 /// The longest name, in bytes, that a client may give itself.
