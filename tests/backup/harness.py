@@ -68,8 +68,7 @@ class Case(unittest.TestCase):
         return str(path)
 
     def spawn(self, *arguments, **options):
-        log = tempfile.NamedTemporaryFile(dir=self.directory, suffix=".log", delete=False)
-        with log:
+        with tempfile.NamedTemporaryFile(dir=self.directory, suffix=".log", delete=False) as log:
             process = subprocess.Popen(list(map(str, arguments)), env=self.env, stdout=log, stderr=log, **options)
         process.log = Path(log.name).read_text
         self.addCleanup(process.wait)
@@ -98,6 +97,7 @@ class Case(unittest.TestCase):
             stderr=subprocess.STDOUT,
             text=True,
             timeout=240,
+            check=False,
             **options,
         )
         self.assertEqual(done.returncode, code, done.stdout)

@@ -2,7 +2,7 @@
 
 import re
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from harness import Case, command, wait_for
@@ -36,14 +36,18 @@ class Month(Case):
     def test_resuming_and_restoring_cost_the_same_after_a_month(self):
         bucket, server = self.use(Bucket()), self.server()
         self.backup("run", STORE, server.address, "--once")
-        snapshot, description = (next(bucket.objects[name] for name in bucket.objects if name.endswith(end)) for end in ("/snapshot.rdb", "/backup"))
+        snapshot, description = (
+            next(bucket.objects[name] for name in bucket.objects if name.endswith(end)) for end in ("/snapshot.rdb", "/backup")
+        )
         bucket.objects.clear()
         now, offset = int(time.time() * 1000), 0
         for age in range(30, 0, -1):
             start = now - age * DAY + 600_000 * (age > 1)
-            name = datetime.fromtimestamp(start / 1000, timezone.utc).strftime("prefix/%Y%m%dT%H%M%S.%f")[:-3] + "Z"
+            name = datetime.fromtimestamp(start / 1000, UTC).strftime("prefix/%Y%m%dT%H%M%S.%f")[:-3] + "Z"
             bucket.objects[f"{name}/snapshot.rdb"] = snapshot
-            bucket.objects[f"{name}/backup"] = re.sub(rb"offset \d+\ntime \d+", b"offset %d\ntime %d" % (offset, start), description)
+            bucket.objects[f"{name}/backup"] = re.sub(
+                rb"offset \d+\ntime \d+", b"offset %d\ntime %d" % (offset, start), description
+            )
             for first, end in windows(start):
                 times, contents = range(first + 100, end + 1, 100), b"never read"
                 if age == 1:

@@ -104,7 +104,7 @@ class Directories(Case):
         server("SET", "k", os.urandom(2_000_000))
         for code in (0, 0, 0, 1):
             self.backup("run", disk, server.address, "--once", code=code)
-        subprocess.run(["dd", "if=/dev/zero", f"of={disk}/filler"], capture_output=True)
+        subprocess.run(["dd", "if=/dev/zero", f"of={disk}/filler"], check=False, capture_output=True)
         before = set(disk.glob("*/backup"))
         self.spawn(REDOUBT, "backup", "run", disk, server.address, "--keep", "1s", "--every", "2s")
         wait_for("a new backup", lambda: set(disk.glob("*/backup")) - before)

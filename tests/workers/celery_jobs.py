@@ -1,8 +1,7 @@
 """A Celery application on a Sentinel broker. Run as a script, it is the producer."""
 
-from celery import Celery
-
 import journal
+from celery import Celery
 
 app = Celery("celery_jobs", broker=";".join(f"sentinel://{host}:{port}/0" for host, port in journal.sentinels()))
 app.conf.update(

@@ -1,9 +1,8 @@
 """The settings and the job of an RQ worker that uses Sentinel. Run as a script, it is the producer."""
 
+import journal
 from redis.sentinel import Sentinel
 from rq import Queue
-
-import journal
 
 # Read by `rq worker --config rq_jobs`.
 SENTINEL = {"INSTANCES": journal.sentinels(), "MASTER_NAME": "mymaster"}

@@ -99,8 +99,11 @@ impl Chain {
     /// Starts reading from `source`. It continues the log of `last` if the server still has the stream after it.
     pub(crate) fn new(store: Store, way: Way, source: Source, last: Option<&Backup>) -> Chain {
         // Without a port it is never promoted.
-        let mut machine =
-            Replica::new(ReplicaSettings { listening_port: 0, ..ReplicaSettings::default() });
+        let mut machine = Replica::new(ReplicaSettings {
+            listening_port: 0,
+            needs_redis_rdb: true,
+            ..ReplicaSettings::default()
+        });
         let resume = last.map(|last| Resume { replid: last.end.replid, applied: last.end.offset });
         machine.follow(clock::monotonic(), source.address(), resume);
         let current = last.map(|last| {
@@ -235,7 +238,7 @@ impl Chain {
                     }
                 }
                 Action::StartSnapshot { replid, offset, length } => {
-                    self.start_snapshot(replid, offset, length)?
+                    self.start_snapshot(replid, offset, length)?;
                 }
                 Action::SnapshotBytes(bytes) => self.write_snapshot(&bytes)?,
                 Action::EndSnapshot => {

@@ -231,7 +231,7 @@ impl Supervisor<'_, '_> {
                     }
                 },
                 [_] if has_backup && options.schedule.is_due(last_snapshot, clock::unix()) => {
-                    self.start(None)
+                    self.start(None);
                 }
                 _ => {}
             }

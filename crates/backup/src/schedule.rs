@@ -48,7 +48,7 @@ mod tests {
             (48, Some(3), 14, 51),
         ] {
             let schedule = Schedule::new(hours(every), time_of_day.map(hours)).unwrap();
-            let due = (last..).find(|now| schedule.is_due(hours(last), hours(*now)));
+            let due = (last..100).find(|now| schedule.is_due(hours(last), hours(*now)));
             assert_eq!(due, Some(expected), "every {every} h at {time_of_day:?} after {last}");
         }
         assert_eq!(Schedule::new(hours(7), Some(hours(3))), None);

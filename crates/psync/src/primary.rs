@@ -213,6 +213,8 @@ struct Facts {
     has_diverged: bool,
     /// The first number of its version, if it told one.
     version: Option<u64>,
+    /// It asked for a snapshot that Redis can load, whatever its version.
+    needs_redis_rdb: bool,
     peer: PeerIdentity,
 }
 

@@ -82,6 +82,8 @@ const KEPT_BYTES_MAX: usize = 256 << 20;
 pub struct ReplicaSettings {
     /// The port we tell the primary (`replica-announce-port`, else the port we listen on).
     pub listening_port: u16,
+    /// Asks a Redoubt primary for a snapshot that Redis can load. A replica with an `identity` gets one anyway.
+    pub needs_redis_rdb: bool,
     /// `replica-announce-ip`.
     pub announce_ip: Option<String>,
     /// `masteruser`.
@@ -102,6 +104,7 @@ impl Default for ReplicaSettings {
     fn default() -> ReplicaSettings {
         ReplicaSettings {
             listening_port: 6379,
+            needs_redis_rdb: false,
             announce_ip: None,
             user: None,
             password: None,

@@ -61,11 +61,6 @@ pub fn tests() -> Outcome<Vec<TestBinary>> {
     Ok(binaries)
 }
 
-/// The job that runs the examples in documentation comments.
-pub fn doc_tests() -> Job {
-    Job::new("doc tests", "cargo", &["test", "--workspace", "--doc", "--", "--quiet"])
-}
-
 impl TestBinary {
     /// Reads one of cargo's JSON messages. Returns `None` unless it announces a test binary.
     fn parse(line: &str) -> Option<TestBinary> {

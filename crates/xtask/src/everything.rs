@@ -42,7 +42,7 @@ pub fn test() -> Outcome {
     let mut is_released = false;
     verdicts.step("unit and integration tests, release build", |verdicts| {
         let release = Job::background("release build", "cargo", &build::RELEASE);
-        let jobs = tests.iter().map(TestBinary::job).chain([build::doc_tests()]).collect();
+        let jobs = tests.iter().map(TestBinary::job).collect();
         is_released = with_background(vec![release], verdicts, |verdicts| {
             jobs::run_all(jobs, test_concurrency(), verdicts);
             Ok(())

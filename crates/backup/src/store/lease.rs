@@ -89,7 +89,7 @@ impl ObjectLease {
                         return drop(found.set(record.holder()));
                     }
                     Ok(_) if is_released => {
-                        drop(holder.cloud.wait(holder.cloud.store.delete(&holder.path)))
+                        drop(holder.cloud.wait(holder.cloud.store.delete(&holder.path)));
                     }
                     Ok(record) => drop(holder.write(record)),
                     Err(_) => {}

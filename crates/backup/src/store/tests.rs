@@ -78,47 +78,52 @@ fn a_url_is_never_taken_for_a_directory() {
 }
 
 /// A store in a temporary directory, opened with key files of the given contents.
-struct Keyed(tempfile::TempDir);
+struct Keyed {
+    directory: tempfile::TempDir,
+    store: std::path::PathBuf,
+    key_file: std::path::PathBuf,
+}
 
 impl Keyed {
-    fn with<T>(
-        &self,
-        secret: Option<&[u8]>,
-        open: impl FnOnce(Location<'_>) -> Result<T, String>,
-    ) -> Result<T, String> {
-        let (store, key_file) = (self.0.path().join("store"), self.0.path().join("key"));
-        fs::write(&key_file, secret.unwrap_or_default()).unwrap();
-        open(Location { address: store.as_os_str(), key_file: secret.map(|_| &*key_file) })
+    fn new() -> Keyed {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, key_file) = (directory.path().join("store"), directory.path().join("key"));
+        Keyed { directory, store, key_file }
+    }
+
+    fn with(&self, secret: Option<&[u8]>) -> Location<'_> {
+        fs::write(&self.key_file, secret.unwrap_or_default()).unwrap();
+        Location { address: self.store.as_os_str(), key_file: secret.map(|_| &*self.key_file) }
     }
 
     fn read(&self, secret: Option<&[u8]>) -> Result<Vec<u8>, String> {
-        let store = self.with(secret, |location| location.open())?;
+        let store = self.with(secret).open()?;
         store.get("x").map(Option::unwrap).map_err(|error| error.to_string())
     }
 }
 
 #[test]
 fn only_the_current_secret_opens_an_encrypted_store() {
-    let keyed = Keyed(tempfile::tempdir().unwrap());
+    let keyed = Keyed::new();
     let identity = encryption::new_identity().to_string();
     let identity =
         format!("# a comment\r\n{}\r\n", age::secrecy::ExposeSecret::expose_secret(&identity));
     let (first, second, third) =
         (&b"\xff\xfe binary"[..], identity.as_bytes(), &b"passphrase\n"[..]);
-    keyed.with(Some(first), |location| location.open()).map(drop).unwrap();
-    assert!(!keyed.0.path().join("store").exists(), "reading creates nothing");
-    let (store, lease) = keyed.with(Some(first), |location| location.open_exclusive()).unwrap();
+    keyed.with(Some(first)).open().map(drop).unwrap();
+    assert!(!keyed.directory.path().join("store").exists(), "reading creates nothing");
+    let (store, lease) = keyed.with(Some(first)).open_exclusive().unwrap();
     store.put("x", b"secret value").unwrap();
     drop(lease);
     assert!(keyed.read(None).unwrap_err().contains("specify --key-file"));
     for (old, new) in [(first, second), (second, third)] {
         assert_eq!(keyed.read(Some(old)).unwrap(), b"secret value");
-        let new_file = keyed.0.path().join("new");
+        let new_file = keyed.directory.path().join("new");
         fs::write(&new_file, new).unwrap();
-        keyed.with(Some(old), |location| location.change_key(&new_file)).unwrap();
+        keyed.with(Some(old)).change_key(&new_file).unwrap();
         assert!(keyed.read(Some(old)).unwrap_err().contains("wrong passphrase"));
     }
-    let path = keyed.0.path().join("store/x");
+    let path = keyed.directory.path().join("store/x");
     let mut object = fs::read(&path).unwrap();
     *object.last_mut().unwrap() ^= 1;
     for forged in [&object[..], b"plain text", b""] {
@@ -129,24 +134,12 @@ fn only_the_current_secret_opens_an_encrypted_store() {
 
 #[test]
 fn an_empty_key_file_and_a_key_for_unencrypted_backups_are_refused() {
-    let keyed = Keyed(tempfile::tempdir().unwrap());
+    let keyed = Keyed::new();
     for empty in [&b""[..], b"\n", b" \r\n"] {
-        assert!(
-            keyed
-                .with(Some(empty), |location| location.open_exclusive())
-                .err()
-                .unwrap()
-                .contains("is empty")
-        );
+        assert!(keyed.with(Some(empty)).open_exclusive().err().unwrap().contains("is empty"));
     }
-    fs::create_dir_all(keyed.0.path().join("store/20261224T020304.512Z")).unwrap();
-    assert!(
-        keyed
-            .with(Some(b"x"), |location| location.open_exclusive())
-            .err()
-            .unwrap()
-            .contains("no key.age")
-    );
+    fs::create_dir_all(keyed.directory.path().join("store/20261224T020304.512Z")).unwrap();
+    assert!(keyed.with(Some(b"x")).open_exclusive().err().unwrap().contains("no key.age"));
 }
 
 #[test]

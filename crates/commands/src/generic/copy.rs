@@ -75,10 +75,10 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if db == cx.keys.db && from == to {
         return Err(same_place());
     }
-    // A Redis replica rejects the copy unless the module supports it, and would then lack the key.
+    // Redis cannot copy a vector set, so a Redis replica would lack the key.
     let own_db = cx.keys.db;
     let source = cx.keys.peek_in(own_db, from).and_then(engine::keys::opaque);
-    if source.is_some_and(|value| value.value_type().is_module()) {
+    if source.is_some_and(|value| value.type_name() == "vectorset") {
         return Err(CommandError::text("ERR not supported for this module key"));
     }
     let copied = cx.keys.find(from).map(|entry| entry.copied(to));

@@ -331,11 +331,11 @@ impl Primary {
 }
 
 impl Facts {
-    /// What it needs. Valkey tells its version, and so do nodes of ours, which read both dialects and say who
-    /// they are. So does `redoubt backup`, which has no port, and whose snapshots Redis must be able to load.
+    /// The kind of snapshot that the replica needs. Valkey sends its version. So do Redoubt's replicas and backups,
+    /// which get Redis's dialect.
     pub(super) fn kind(&self) -> Kind {
         let is_valkey = self.version.is_some_and(|version| version >= VALKEY_VERSION_MIN);
-        let is_redoubt = self.peer.node.is_some() || self.port == 0;
+        let is_redoubt = self.peer.node.is_some() || self.needs_redis_rdb;
         let dialect = if is_valkey && !is_redoubt { Dialect::Valkey } else { Dialect::Redis };
         Kind { dialect, content: self.content }
     }
@@ -361,6 +361,7 @@ impl Facts {
                 b"eof" => self.eof = true,
                 b"psync2" => self.psync2 = true,
                 b"dual-channel" => self.dual_channel = true,
+                b"redis-rdb" => self.needs_redis_rdb = true,
                 // Unknown abilities are those of the future.
                 _ => {}
             },

@@ -149,6 +149,9 @@ impl Replica {
         if settings.dual_channel {
             abilities.extend([&b"capa"[..], b"dual-channel"]);
         }
+        if settings.needs_redis_rdb {
+            abilities.extend([&b"capa"[..], b"redis-rdb"]);
+        }
         command(&abilities, &mut out);
         expected.push_back(Expect::Capa);
         command(&[b"REPLCONF", b"version", VERSION], &mut out);

@@ -54,6 +54,7 @@ pub(super) fn of_replica(node: &Node) -> ReplicaSettings {
         dual_channel: settings.dual_channel_replication_enabled.get(),
         kept_bytes_max: room.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX),
         identity: Some(node.identity()),
+        needs_redis_rdb: false,
     }
 }
 

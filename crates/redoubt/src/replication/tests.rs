@@ -432,7 +432,7 @@ fn valkey_gets_a_snapshot_in_its_own_form() {
     let primary = Server::start(with);
     primary.client().check("HSET h f v", ":1\r\n");
     primary.client().check("HPEXPIREAT h 4102444800000 FIELDS 1 f", "*1\r\n:1\r\n");
-    for (version, form) in [("9.1.2", 80), ("8.1.0", 10)] {
+    for (version, form) in [("9.1.2", 80), ("8.1.0", 10), ("9.1.2 capa redis-rdb", 10)] {
         let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
         let hello = format!("REPLCONF capa eof version {version}\r\nPSYNC ? -1\r\n");
         socket.write_all(hello.as_bytes()).unwrap();

@@ -15,7 +15,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// How long a remedy may take to work.
-const MENDED_MS: u64 = 30_000;
+/// `repeated-full-syncs` remains until the link has been up for 60 s.
+const MENDED_MS: u64 = 120_000;
 /// How long a trouble may take to come about.
 const TROUBLE_MS: u64 = 30_000;
 /// How long a cluster may take to serve.

@@ -126,8 +126,8 @@ fn servers(stage: &Stage, programs: [&Program; 3], directory: &Path, acl_file: &
             }
         }
         same_as_first(&mut expected, server_state(&mut wire, port, &users)?, turn)?;
-        // Only the same program describes a user with the same text.
-        if turn != 1 {
+        // Only the same program describes a user with the same text, and Redis 7.0 saves an equivalent text of its own.
+        if turn != 1 && stage.peer != Peer::Redis7 {
             same_as_first(&mut rules, command_rules(&mut wire, &users)?, turn)?;
         }
         wire.ok(&["CONFIG", "REWRITE"])?;
@@ -174,7 +174,7 @@ fn server_state(wire: &mut Wire, port: u16, users: &[String]) -> Outcome<Vec<Str
     Ok(state)
 }
 
-/// Returns the command rules of each user, sorted because Redis 7.0 lists them in random order.
+/// Returns the command rules of each user, sorted.
 fn command_rules(wire: &mut Wire, users: &[String]) -> Outcome<Vec<String>> {
     let rules = |user: &String| {
         let text = wire.ok(&["ACL", "GETUSER", words(user)[0]])?.field("commands");

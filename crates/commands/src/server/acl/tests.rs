@@ -284,9 +284,11 @@ fn a_certificate_logs_its_user_in() {
         ("URI", "app", &[], "default", 3),
     ] {
         server.check(&format!("config set tls-auth-clients-user {field}"), "+OK\r\n");
-        let mut certificate = Certificate::default();
-        certificate.common_name = Some(common_name.into());
-        certificate.uris = uris.iter().map(|uri| uri.as_bytes().to_vec()).collect();
+        let certificate = Certificate {
+            common_name: Some(common_name.into()),
+            uris: uris.iter().map(|uri| uri.as_bytes().to_vec()).collect(),
+            ..Certificate::default()
+        };
         let mut session = server.other_session();
         server.node().accounts.recognise(&session.info, || Some(certificate));
         let name = format!("${}\r\n{expected}\r\n", expected.len());
