@@ -105,6 +105,8 @@ choices! {
         FlushBeforeLoad = "flush-before-load",
         Flushdb = "flushdb",
     }
+    /// Whether a sentinel serves discovery without authentication.
+    OpenDiscovery { Auto = "auto", Yes = "yes", No = "no" }
     /// Whether TLS clients need a certificate.
     TlsAuthClients { No = "no", Yes = "yes", Optional = "optional" }
     /// How the OOM score is adjusted; `yes` means relative.

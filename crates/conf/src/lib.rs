@@ -34,7 +34,7 @@ pub use cell::{
 };
 pub use choice::{
     AclPubsubDefault, AppendFsync, ConfigSaveBehavior, DisklessLoad, EndpointType, IoBackend,
-    LogFormat, LogLevel, LogTimestampFormat, MaxmemoryPolicy, OomScoreAdj,
+    LogFormat, LogLevel, LogTimestampFormat, MaxmemoryPolicy, OomScoreAdj, OpenDiscovery,
     PropagationErrorBehavior, ProtectedAction, RdbFormat, RdbVersionCheck, SanitizeDumpPayload,
     ShutdownOn, Supervised, SyslogFacility, TlsAuthClients, TlsClientUser,
 };

@@ -49,7 +49,7 @@ use crate::cell::{
 };
 use crate::choice::{
     AclPubsubDefault, AppendFsync, ConfigSaveBehavior, DisklessLoad, EndpointType, IoBackend,
-    LogFormat, LogLevel, LogTimestampFormat, MaxmemoryPolicy, OomScoreAdj,
+    LogFormat, LogLevel, LogTimestampFormat, MaxmemoryPolicy, OomScoreAdj, OpenDiscovery,
     PropagationErrorBehavior, ProtectedAction, RdbFormat, RdbVersionCheck, SanitizeDumpPayload,
     Supervised, SyslogFacility, TlsAuthClients, TlsClientUser, Word,
 };

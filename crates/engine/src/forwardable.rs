@@ -52,16 +52,21 @@ impl Node {
         let is_enabled = || {
             self.settings.replica_forward.get()
                 && !self.slots.is_on()
-                && session.watched.is_none()
-                && session.info.login.can_be_forwarded()
+                && (self.disconnects_writers()
+                    || session.watched.is_none() && session.info.login.can_be_forwarded())
         };
         self.shut_gates() & gates::READ_ONLY != 0
             && !session.runs_locally
             && (self.is_switching_over(&session.info) || is_enabled())
     }
 
-    /// Whether `command` is held back for the primary. If [`Node::can_forward_to_primary`] is false, which happens only during a
-    /// switchover, the client waits until Sentinel disconnects it.
+    /// Whether a client is disconnected when its write cannot be forwarded.
+    pub(crate) fn disconnects_writers(&self) -> bool {
+        self.settings.replica_forward_disconnect.get()
+    }
+
+    /// Whether `command` is held back for the primary. If [`Node::can_forward_to_primary`] is false, the client is
+    /// disconnected: during a switchover by Sentinel, and otherwise at once.
     pub(crate) fn is_for_primary(&self, session: &Session, command: &Registered) -> bool {
         let exec_writes =
             || session.queue.as_ref().is_some_and(|queue| queue.writes && !queue.broken);
@@ -74,6 +79,7 @@ impl Node {
             && !session.executing
             && self.forwards_writes(session)
             && (self.is_switching_over(&session.info)
+                || self.disconnects_writers()
                 || self.can_forward_to_primary(session, command))
     }
 

@@ -40,5 +40,10 @@ macro_rules! network_settings {
         /// The password for every command of the embedded sentinel. If empty, discovery is open and changes require a user of the server.
         sentinel_requirepass: Text =
             Row::text("sentinel-requirepass", "").sensitive().immutable().hidden();
+        /// Whether a protected sentinel serves discovery without authentication. `auto` means yes only for an embedded
+        /// sentinel without `sentinel-requirepass`.
+        sentinel_open_discovery: Choice<OpenDiscovery> =
+            Row::choice("sentinel-open-discovery", OpenDiscovery::WORDS, OpenDiscovery::Auto.at())
+            .immutable().hidden();
     } } };
 }

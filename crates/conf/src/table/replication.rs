@@ -15,8 +15,10 @@ macro_rules! replication_settings {
         /// Refuses writes on a replica.
         replica_read_only: Flag =
             Row::flag("replica-read-only", true).aliases(&["slave-read-only"]);
-        /// Has the primary run what the user `default` writes at a replica, instead of refusing it.
+        /// Makes a replica forward writes to its primary instead of rejecting them.
         replica_forward: Flag = Row::flag("replica-forward", false).hidden().acts(&[Gates]);
+        /// With `replica-forward`, disconnects a client whose write cannot be forwarded instead of replying `READONLY`.
+        replica_forward_disconnect: Flag = Row::flag("replica-forward-disconnect", false).hidden();
         /// The rank in a failover, lower first; 0 is never promoted.
         replica_priority: Number =
             Row::number("replica-priority", 100, 0, INT).aliases(&["slave-priority"]);

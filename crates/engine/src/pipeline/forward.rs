@@ -38,7 +38,8 @@ impl Worker<'_> {
             return Outcome::Parked;
         }
         if !node.can_forward_to_primary(session, command) {
-            let leaves = session.info.leaves.load(Ordering::Relaxed);
+            let leaves = session.info.leaves.load(Ordering::Relaxed)
+                || node.disconnects_writers() && !node.is_switching_over(&session.info);
             return if leaves { Outcome::Abort } else { Outcome::Parked };
         }
         let (waiting, lent) = block(session, command, request);

@@ -9,7 +9,7 @@ mod listing;
 mod subscriptions;
 
 use super::client::Session;
-use super::server_users::is_vote;
+use super::server_users::{is_discovery, is_vote};
 use super::users::Accounts;
 pub(super) use client::SUBCOMMANDS as CLIENT_SUBCOMMANDS;
 use resp::{Protocol, Writer};
@@ -157,7 +157,12 @@ pub(super) fn run(
         out.error(format!("ERR wrong number of arguments for '{name}' command"));
         return Verdict::Done;
     }
-    if !session.authenticated && !accounts.is_open() && !command.is_greeting {
+    let is_guest = !session.authenticated && !accounts.is_open();
+    let is_locked_out = accounts.is_locked_out(session);
+    if is_guest && !is_locked_out && is_vote(words) && words.len() == VOTE_WORDS {
+        return Verdict::UnverifiedVote;
+    }
+    if !command.is_greeting && (is_locked_out || is_guest && !is_discovery(words)) {
         out.error("NOAUTH Authentication required.");
         return Verdict::Done;
     }

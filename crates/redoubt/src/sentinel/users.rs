@@ -30,6 +30,8 @@ pub(crate) struct UserConfig {
     pub(crate) file: String,
     /// The users of the embedding server, which apply while the sentinel has no password of its own.
     pub(crate) server: Option<ServerUsers>,
+    /// The setting `sentinel-open-discovery`, or `None` for `auto`.
+    pub(crate) opens_discovery: Option<bool>,
 }
 
 impl UserConfig {
@@ -125,6 +127,12 @@ impl Accounts {
         self.server().filter(|_| session.user == acl::DEFAULT)
     }
 
+    /// Whether the session has to authenticate before it can do anything else.
+    pub(super) fn is_locked_out(&self, session: &Session) -> bool {
+        let is_open = self.config.opens_discovery.unwrap_or(self.server().is_some());
+        !is_open && !self.is_authenticated(session)
+    }
+
     /// Gives a session the user of a new connection.
     pub(super) fn admit(&self, session: &mut Session) {
         session.user = acl::DEFAULT.to_vec();
@@ -195,6 +203,9 @@ impl Accounts {
     /// # Errors
     /// The text that refuses it.
     pub(super) fn permit(&mut self, session: &Session, args: &[Vec<u8>]) -> Result<(), String> {
+        if self.config.opens_discovery == Some(true) && is_discovery(args) {
+            return Ok(());
+        }
         let asked = Asked::new(&self.commands, args);
         // Whose user is gone is about to be closed.
         let checked =

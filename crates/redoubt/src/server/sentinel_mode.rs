@@ -82,9 +82,19 @@ fn options_beside(settings: &Arc<Settings>, accounts: &Arc<Accounts>, options: O
         } else {
             TlsClientUser::Off
         },
-        users: UserConfig { password, server: Some(server), ..UserConfig::default() },
+        users: UserConfig {
+            password,
+            server: Some(server),
+            opens_discovery: opens_discovery(settings),
+            ..UserConfig::default()
+        },
         ..options
     }
+}
+
+fn opens_discovery(settings: &Settings) -> Option<bool> {
+    let value = settings.sentinel_open_discovery.get();
+    (value != conf::OpenDiscovery::Auto).then_some(value == conf::OpenDiscovery::Yes)
 }
 
 /// Runs a stand-alone sentinel until it is told to stop; gives the exit code.
@@ -160,6 +170,7 @@ fn options_alone(ready: &Ready, path: &Path, tls: &Tls) -> Result<Options, Strin
             lines: ready.loaded.users.clone(),
             file: settings.aclfile.string(),
             server: None,
+            opens_discovery: opens_discovery(settings),
         },
         users_by: settings.tls_auth_clients_user.get(),
         protected_mode: settings.protected_mode.get(),

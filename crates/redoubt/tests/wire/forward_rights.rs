@@ -330,3 +330,18 @@ fn a_forwarded_wait_ends_with_its_permission_or_its_connection() {
     drop(client);
     nodes[2].server.wait_for_parked(0);
 }
+
+#[test]
+fn a_replica_can_disconnect_a_client_whose_write_it_cannot_forward() {
+    let primary = primary(&[]);
+    let options = ["--replica-forward", "yes", "--replica-forward-disconnect", "yes"];
+    let replica = replica_of(&primary, &options);
+    for (before, write) in [("ping", "brpop jobs 0"), ("watch k", "incr k")] {
+        let mut client = replica.connect();
+        check(&mut client, &[("set k 1", "OK"), ("get k", "1")]);
+        ask(&mut client, before);
+        client.send(format!("{write}\r\n").as_bytes());
+        assert_eq!(client.rest(), b"", "{write}");
+    }
+    check(&mut primary.connect(), &[("get k", "1")]);
+}

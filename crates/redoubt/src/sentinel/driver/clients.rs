@@ -174,7 +174,7 @@ impl Driver {
         if client.session.closing {
             return false;
         }
-        let authenticated = client.session.authenticated || self.accounts.is_open();
+        let authenticated = !self.accounts.is_locked_out(&client.session);
         // A discovery client may exceed the parser's limits before AUTH, for example by subscribing to many channels.
         let is_guest = authenticated && !self.accounts.is_authenticated(&client.session);
         let query_bytes_max = if is_guest { UNAUTHENTICATED_BYTES_MAX } else { QUERY_BYTES_MAX };

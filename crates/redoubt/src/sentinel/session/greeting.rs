@@ -77,7 +77,7 @@ fn agreed(request: &mut Request<'_>) -> Result<(Protocol, Option<Vec<u8>>), Stri
     if let Some(credentials) = credentials {
         log_in(request, credentials)?;
     }
-    if !request.session.authenticated && !request.accounts.is_open() {
+    if request.accounts.is_locked_out(request.session) {
         return Err(String::from(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
              <proto> AUTH <user> <pass> option can be used to authenticate the client and select \

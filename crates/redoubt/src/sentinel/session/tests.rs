@@ -198,3 +198,27 @@ fn command_tells_what_is_served() {
     let (_, all) = say(&mut session, "COMMAND DOCS", "");
     assert!(all.starts_with(&format!("*{}\r\n", 2 * COMMANDS.len())));
 }
+
+#[test]
+fn open_discovery_leaves_changes_protected() {
+    let config =
+        UserConfig { password: "pw".into(), opens_discovery: Some(true), ..UserConfig::default() };
+    let (mut accounts, mut session) = (Accounts::new(config).unwrap(), session());
+    accounts.admit(&mut session);
+    for (line, verdict, reply) in [
+        ("SENTINEL get-master-addr-by-name m", Verdict::Machine, ""),
+        ("HELLO 2", Verdict::Done, "*"),
+        ("SENTINEL is-master-down-by-addr a 1 1 b", Verdict::UnverifiedVote, ""),
+        ("SENTINEL remove m", Verdict::Done, "-NOAUTH"),
+        ("PUBLISH __sentinel__:hello x", Verdict::Done, "-NOAUTH"),
+        ("ACL setuser default nopass", Verdict::Done, "-NOAUTH"),
+        ("SHUTDOWN", Verdict::Done, "-NOAUTH"),
+        ("AUTH pw", Verdict::Done, "+OK"),
+        ("SENTINEL remove m", Verdict::Machine, ""),
+    ] {
+        let words: Vec<Vec<u8>> = line.split(' ').map(Vec::from).collect();
+        let mut out = Vec::new();
+        assert_eq!(run(&mut session, &mut out, &words, &mut accounts), verdict, "{line}");
+        assert!(out.starts_with(reply.as_bytes()), "{line}: {}", out.escape_ascii());
+    }
+}
