@@ -124,11 +124,16 @@ struct Route {
 }
 
 impl Route {
-    /// `None` if the client cannot use a replication address: it has requested none, is connected to a Unix socket, or
-    /// differs from replication in its use of TLS.
+    /// `None` if the client cannot use a replication address: it has requested none, uses an address that follows the primary, is
+    /// connected to a Unix socket, or differs from replication in its use of TLS.
     fn of(client: &ClientInfo, settings: &Settings) -> Option<Route> {
         let wish = Wish::of(client);
-        if wish == Wish::NoEndpoint || client.is_encrypted != settings.tls_replication.get() {
+        // ioredis keeps the address for good, and would miss the next failover that its configured address follows.
+        let has_stable_address = settings.replica_forward_disconnect.get();
+        if wish == Wish::NoEndpoint
+            || has_stable_address
+            || client.is_encrypted != settings.tls_replication.get()
+        {
             return None;
         }
         let announced_port = u16::try_from(settings.replica_announce_port.get()).ok();

@@ -15,10 +15,12 @@ mod hands;
 mod intent;
 mod kept;
 mod leader;
+mod list;
 mod log;
 mod look;
 mod numbers;
 mod options;
+mod ownership;
 mod pods;
 mod rivals;
 mod round;
@@ -29,6 +31,7 @@ mod status;
 mod told;
 mod wishes;
 
+use crate::group::Environment;
 use crate::kinds::{KINDS, Kind};
 use crate::plan::{Patience, Step};
 use applied::Applied;
@@ -60,7 +63,7 @@ const WAIT: Duration = Duration::from_secs(1);
 /// The first pause after a failure; each further one is twice as long.
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
-/// How often one looks whether a kind is served by now, or by somebody else.
+/// How often the operator checks whether the CRD of a kind has been installed.
 const LOOK: Duration = Duration::from_secs(30);
 /// Groups of a kind that are looked at side by side.
 const GROUPS_AT_ONCE: u16 = 8;
@@ -75,8 +78,8 @@ struct Operator {
     rivals: Rivals,
     numbers: Arc<Numbers>,
     applied: Applied,
-    /// Its own, from which pods are made unless the user names another one.
-    image: Option<String>,
+    /// The environment of a new group.
+    environment: Environment,
     /// Failures in a row, by the object.
     failures: Mutex<HashMap<String, u32>>,
     /// The one namespace that is served.
@@ -97,7 +100,7 @@ impl Operator {
             rivals: Rivals::default(),
             numbers: Arc::default(),
             applied: Applied::default(),
-            image: None,
+            environment: Environment::default(),
             failures: Mutex::default(),
             namespace,
         }
@@ -169,8 +172,8 @@ impl Operator {
         };
         let name = format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any());
         tracing::warn!("{} {name}: {failure}", kind.name);
-        if matches!(failure, Failure::Manifest(_)) {
-            self.refuse(kind, object, &failure.to_string()).await;
+        if let Some(reason) = failure.reason() {
+            self.refuse(kind, object, reason, &failure.to_string()).await;
         }
         PAUSE.saturating_mul(1 << count.min(8).saturating_sub(1)).min(PAUSE_MAX)
     }
@@ -193,7 +196,7 @@ impl Operator {
         let config = watcher::Config::default;
         let watched = Controller::new_with(self.api(&kind.resource()), config(), kind.resource())
             .with_config(Config::default().concurrency(GROUPS_AT_ONCE))
-            .owns(pods, config());
+            .owns(pods, config().labels(&format!("redoubt.io/kind={}", kind.name)));
         let round = move |object: Arc<DynamicObject>, operator: Arc<Operator>| async move {
             Ok::<_, Infallible>(Action::requeue(operator.reconcile(kind, &object).await))
         };
@@ -218,13 +221,6 @@ impl Operator {
             for object in found {
                 self.reconcile(kind, &object).await;
             }
-        }
-    }
-
-    async fn look_for_rivals(&self) {
-        loop {
-            self.rivals.look(&self.hands.client, self.namespace.as_deref()).await;
-            tokio::time::sleep(LOOK).await;
         }
     }
 }

@@ -20,6 +20,14 @@ pub const PASSWORD_FOLDER: &str = "/etc/redoubt/password";
 pub const FORMER_PASSWORD: &str = "former";
 /// Where the secret with the users is mounted, in the file `users.acl`.
 pub const USERS_FOLDER: &str = "/etc/redoubt/users";
+/// Where the secret with the password of [`INTERNAL_USER`] is mounted, in the file `password`.
+pub const INTERNAL_FOLDER: &str = "/etc/redoubt/internal";
+/// The user as which replicas, sentinels, agents, backups and the operator authenticate.
+pub const INTERNAL_USER: &str = "redoubt-internal";
+/// The environment variable with the memory limit of the server's container, in bytes.
+pub const MEMORY_LIMIT_VARIABLE: &str = "REDOUBT_MEMORY_LIMIT";
+/// The start of the comment in [`SETTINGS_FILE`] that states the memory limit for which `maxmemory` was chosen.
+pub const MEMORY_LIMIT_COMMENT: &str = "# memory limit: ";
 /// Where the certificates are mounted, as `tls.crt`, `tls.key` and `ca.crt`.
 pub const TLS_FOLDER: &str = "/etc/redoubt/tls";
 /// Where the data lie.
@@ -49,6 +57,8 @@ pub struct Upstream {
     pub name: Option<String>,
     /// A secret of this namespace, and the key there with its password.
     pub password: Option<(String, String)>,
+    /// Replicate from the first address itself, even if that server is a replica.
+    pub is_direct: bool,
 }
 
 /// What a pod has to know of its group.
@@ -86,6 +96,10 @@ pub struct Facts {
     pub follows: Option<Upstream>,
     /// All links are encrypted, and plain ones served beside them or not.
     pub tls: Option<TlsFacts>,
+    /// Every pod has [`INTERNAL_USER`]. Until then, during an upgrade, nodes authenticate to each other as `default`.
+    pub has_internal_user: bool,
+    /// The path of an ACL file on a writable volume. It replaces the file in [`USERS_FOLDER`].
+    pub acl_file: Option<String>,
 }
 
 /// How a group is encrypted.
@@ -152,4 +166,8 @@ pub struct Report {
     pub version: String,
     /// Whether clients are to be asked for a password, once all pods want the same.
     pub wants_password: Option<bool>,
+    /// The pod's DNS name does not resolve to its address yet, so other nodes and Sentinel clients cannot reach it.
+    pub has_stale_name: bool,
+    /// Why the agent cannot start its server or cannot label its pod.
+    pub problem: Option<String>,
 }

@@ -3,6 +3,7 @@
 //! Every kind is read into a [`Group`]; what follows from it (pods, services, the next step) is made from that alone.
 
 mod names;
+pub(crate) mod sizes;
 
 use crate::facts::Upstream;
 use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaim, PodSpec, ResourceRequirements};
@@ -11,6 +12,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 pub use names::{Labels, ROLE_LABEL};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+/// The name of the container that runs the agent and the server.
+pub const SERVER_CONTAINER: &str = "redis";
 
 /// The object that asks for the group. What is made for it belongs to it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -99,7 +103,7 @@ pub struct Tls {
 }
 
 /// Where backups lie.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Store {
     /// As `redoubt backup` takes it, such as `s3://backups/shop`; or a folder of the claim.
     pub place: String,
@@ -111,10 +115,66 @@ pub struct Store {
     pub authority: Option<SecretKey>,
     /// The passphrase that encrypts what lies there.
     pub passphrase: Option<SecretKey>,
+    /// The service account of the pod that accesses the store, for workload identity.
+    pub service_account: Option<String>,
+    /// Additional labels of that pod.
+    pub pod_labels: BTreeMap<String, String>,
+    /// The resources of its container.
+    pub resources: Option<ResourceRequirements>,
+}
+
+/// The source of the user's ACL users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Users {
+    /// A key of a secret.
+    Secret(SecretKey),
+    /// A file on a volume that the pods mount anyway, by its absolute path.
+    File(String),
+    /// A file on a claim that all pods share.
+    Claim {
+        /// The name of the claim.
+        claim: String,
+        /// The path of the file within it.
+        file: String,
+    },
+}
+
+/// The network policy of a group.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Policy {
+    /// The clients that may connect; everyone if empty.
+    pub clients: Vec<NetworkPolicyPeer>,
+    /// The policy also covers outgoing connections.
+    pub has_egress: bool,
+}
+
+/// What a group's objects depend on besides its manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Environment {
+    /// The image unless the manifest names one of Redoubt's: the operator's own.
+    pub image: String,
+    /// The pull secrets for that image.
+    pub pull_secrets: Vec<String>,
+    /// The DNS domain of the Kubernetes cluster. `None` for a group of format version 2, which keeps its names: its host
+    /// names end in `.svc`, and its config map, lease and RBAC objects have the name of the group.
+    pub domain: Option<String>,
+    /// The platform assigns user and group IDs, as `OpenShift` does.
+    pub assigns_ids: bool,
+}
+
+impl Default for Environment {
+    fn default() -> Environment {
+        Environment {
+            image: concat!("redoubt:", env!("CARGO_PKG_VERSION")).into(),
+            pull_secrets: Vec::new(),
+            domain: Some("cluster.local".into()),
+            assigns_ids: false,
+        }
+    }
 }
 
 /// The backups that are made of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Backups {
     /// Where.
     pub store: Store,
@@ -125,7 +185,7 @@ pub struct Backups {
 }
 
 /// The backup that a new group begins with.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Restore {
     /// Where it lies.
     pub store: Store,
@@ -135,6 +195,7 @@ pub struct Restore {
 
 /// A group of servers.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Group {
     /// Who asks for it.
     pub owner: Owner,
@@ -154,8 +215,8 @@ pub struct Group {
     pub sentinel_settings: Vec<(String, String)>,
     /// The image of the pods, if the user names one of ours.
     pub image: Option<String>,
-    /// The image unless the user names one: the operator's own. A pod is not replaced because it has changed.
-    pub usual_image: String,
+    /// What the operator adds to the manifest.
+    pub environment: Environment,
     /// When to pull it.
     pub image_pull_policy: Option<String>,
     /// What a server's container may use.
@@ -178,7 +239,7 @@ pub struct Group {
     /// The password of the default user.
     pub password: Option<SecretKey>,
     /// Users, in the syntax of an ACL file.
-    pub users: Option<SecretKey>,
+    pub users: Option<Users>,
     /// Encryption of all links.
     pub tls: Option<Tls>,
     /// Another group that this one follows.
@@ -187,9 +248,8 @@ pub struct Group {
     pub restore: Option<Restore>,
     /// See there.
     pub backups: Option<Backups>,
-    /// Who may reach its ports for clients: peers of a network policy, or everybody if there are none. `None` leaves the network
-    /// as it is.
-    pub clients: Option<Vec<NetworkPolicyPeer>>,
+    /// The network policy, if the manifest asks for one.
+    pub policy: Option<Policy>,
     /// The service that sentinel clients ask.
     pub sentinel_service: String,
     /// How the service for clients outside is reached: `LoadBalancer`, `NodePort`.
@@ -198,6 +258,10 @@ pub struct Group {
     pub service_annotations: BTreeMap<String, String>,
     /// What the user wrote and we do not serve, by its path; it is told in a condition.
     pub unserved: Vec<String>,
+    /// The images of other servers that the manifest names, and that Redoubt's replaces.
+    pub replaced_images: Vec<String>,
+    /// Some pods are from a release without the internal user.
+    pub has_pods_without_internal_user: bool,
     /// No pods; the claims stay.
     pub is_stopped: bool,
     /// Pods that are there still, or come back, though the manifest does not want them any more: the group knows them
@@ -237,7 +301,7 @@ impl Default for Group {
             replica_settings: Vec::new(),
             sentinel_settings: Vec::new(),
             image: None,
-            usual_image: concat!("redoubt:", env!("CARGO_PKG_VERSION")).into(),
+            environment: Environment::default(),
             image_pull_policy: None,
             resources: ResourceRequirements::default(),
             pod: PodSpec::default(),
@@ -253,11 +317,13 @@ impl Default for Group {
             follows: None,
             restore: None,
             backups: None,
-            clients: None,
+            policy: None,
             sentinel_service: String::new(),
             service_type: None,
             service_annotations: BTreeMap::new(),
             unserved: Vec::new(),
+            replaced_images: Vec::new(),
+            has_pods_without_internal_user: false,
             is_stopped: false,
             crew: Vec::new(),
             fenced: Vec::new(),
@@ -319,6 +385,21 @@ impl Group {
         let place = |at: &SecretKey| (at.secret.clone(), at.key.clone());
         let former = former?.password.as_ref()?;
         (self.password.as_ref().map(place) != Some(place(former))).then_some(former)
+    }
+
+    /// The user's pod specification for a member.
+    pub fn pod_spec(&self, member: &Member) -> &PodSpec {
+        let is_other = member.is_witness || (self.is_sharded() && member.place > 0);
+        self.other_pod.as_ref().filter(|_| is_other).unwrap_or(&self.pod)
+    }
+
+    /// The memory limit in bytes of the servers at `place` of a shard.
+    pub fn memory_limit(&self, place: u16) -> Option<u64> {
+        let mut containers =
+            self.pod_spec(&Member { place, ..Member::default() }).containers.iter();
+        let own = containers.find(|container| container.name == SERVER_CONTAINER);
+        let resources = own.and_then(|own| own.resources.as_ref()).unwrap_or(&self.resources);
+        sizes::of_quantity(&resources.limits.as_ref()?.get("memory")?.0)
     }
 
     /// Those that there should be, and those that there are still.

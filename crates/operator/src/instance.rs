@@ -11,7 +11,9 @@
 //! watch       what the server and its sentinel say
 //! fence       a primary that is cut off lets writes wait
 //! live        files that change under a running server: settings, users, passwords
-//! label       the pods' labels and the lease, and what clients write while these cannot be told
+//! label       the pods' labels and the lease
+//! forwarding  clients that the Service still routes to a former primary
+//! dns         whether the pod's name resolves to its address yet
 //! upstream    another group that this one follows, or has followed
 //! cluster     nodes of a cluster that have all got new addresses
 //! pages       what probes and the operator ask
@@ -20,8 +22,10 @@
 mod board;
 mod boot;
 mod cluster;
+mod dns;
 mod fence;
 mod files;
+mod forwarding;
 mod label;
 mod lease;
 mod left;
@@ -29,7 +33,6 @@ mod live;
 mod options;
 mod others;
 mod pages;
-mod passing;
 mod passwords;
 mod paths;
 mod probes;
@@ -40,6 +43,7 @@ mod sentinels;
 mod settings;
 mod supervise;
 mod upstream;
+mod users;
 mod watch;
 mod written;
 
@@ -87,7 +91,7 @@ pub fn main(words: &[OsString]) -> ExitCode {
 
 fn run(options: Options) -> Result<ExitCode, String> {
     let stop = supervise::Stop::watch()?;
-    let paths = Paths::new(&options.root);
+    let paths = Paths::new(&options.root).of_pod(&options.pod);
     let kubernetes = Kubernetes::find(&paths, &options)?;
     let listener = pages::listen(&options)?;
     let agent = Arc::new(Agent { options, paths, board: Board::default(), kubernetes });
@@ -101,6 +105,8 @@ fn run(options: Options) -> Result<ExitCode, String> {
     duty("fence", fence::run)?;
     duty("live", live::run)?;
     duty("label", label::run)?;
+    duty("forwarding", forwarding::run)?;
+    duty("dns", dns::run)?;
     duty("upstream", upstream::run)?;
     duty("cluster", cluster::run)?;
     let answering = Arc::clone(&agent);

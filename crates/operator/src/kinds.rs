@@ -3,6 +3,7 @@
 //! Manifests are taken as their authors wrote them for the operators that they come from. What is not served is collected in
 //! [`Group::unserved`]; but what protects data or access is served, or the object is refused.
 
+pub mod api;
 mod backups;
 mod claims;
 mod cluster;
@@ -12,13 +13,14 @@ mod exporter;
 mod failover;
 mod fields;
 mod opstree;
+mod protection;
 mod scheduling;
 mod schema;
 mod settings;
-pub(crate) mod sizes;
 
 use crate::group::{Group, Naming, Owner};
 use fields::Fields;
+use kube::ResourceExt;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use std::collections::BTreeMap;
 use thiserror::Error;
@@ -101,12 +103,21 @@ pub fn of_group<'a>(
     group: &'a Group,
     beside: &'a Beside,
 ) -> impl Iterator<Item = &'a DynamicObject> {
-    beside.objects.iter().filter(|object| opstree::watches(object, &group.owner.name))
+    beside.objects.iter().filter(|object| monitored(object) == Some(&group.owner.name))
 }
 
-/// The config maps from which an object takes settings, by name.
-pub fn config_maps(object: &DynamicObject) -> Vec<String> {
-    opstree::config_maps(object)
+/// The name of the `RedisReplication` that a `RedisSentinel` monitors; empty if it names none. `None` for other kinds.
+pub fn monitored(object: &DynamicObject) -> Option<&str> {
+    object.types.as_ref().filter(|types| types.kind == "RedisSentinel")?;
+    let name = object.data.pointer("/spec/redisSentinelConfig/redisReplicationName");
+    Some(name.and_then(|name| name.as_str()).unwrap_or_default())
+}
+
+/// The config maps from which an object and its sentinels among `others` take settings, by name.
+pub fn config_maps(object: &DynamicObject, others: &[DynamicObject]) -> Vec<String> {
+    let name = object.metadata.name.as_deref();
+    let sentinels = others.iter().filter(|other| monitored(other) == name);
+    sentinels.chain([object]).flat_map(opstree::config_maps).collect()
 }
 
 /// What the user wants who wrote `object`.
@@ -119,11 +130,22 @@ pub fn read(object: &DynamicObject, beside: &Beside) -> Result<Group, Refused> {
     let mut group = match owner.kind.as_str() {
         "RedoubtCluster" => cluster::read(&mut fields, owner),
         "RedisFailover" => failover::read(&mut fields, owner),
-        "Redis" | "RedisReplication" | "RedisCluster" => opstree::read(&mut fields, owner, beside),
+        "Redis" | "RedisReplication" | "RedisCluster" => {
+            opstree::read(&mut fields, owner, object.annotations(), beside)
+        }
         "RedisEnterpriseDatabase" => enterprise::read(&mut fields, owner, beside),
         other => Err(Refused { path: "kind".into(), reason: format!("{other} is no group") }),
     }?;
-    group.unserved.extend(fields.left());
+    protection::check_data_directory(&fields, &group)?;
+    fields.finish(&mut group)?;
+    protection::check_tls_settings(&group)?;
+    let files = [&mut group.settings, &mut group.replica_settings].map(settings::take_acl_file);
+    for file in files.into_iter().flatten() {
+        if *group.users.get_or_insert_with(|| file.clone()) != file {
+            let reason = "the manifest names two sources of ACL users; remove one".into();
+            return Err(Refused { path: "setting aclfile".into(), reason });
+        }
+    }
     if matches!(group.naming, Naming::Failover | Naming::OpsTree) {
         // These manifests have no other place for labels of pods.
         group.pod_labels = object.metadata.labels.clone().unwrap_or_default();
@@ -153,15 +175,14 @@ fn owner(object: &DynamicObject) -> Result<Owner, Refused> {
     })
 }
 
-/// An image of ours, if the manifest names one. The images of other servers hold no Redoubt; ours is taken instead, and the
-/// user is told.
+/// The image at `path` if it is one of Redoubt's. Any other is replaced by the operator's, and the user is notified.
 fn image(fields: &mut Fields, path: &str) -> Result<Option<String>, Refused> {
-    let named = fields.text(path)?;
-    let is_ours = |image: &String| image.to_ascii_lowercase().contains("redoubt");
-    if named.as_ref().is_some_and(|image| !is_ours(image)) {
-        fields.unserved(&format!("{path} (the pods run Redoubt's image)"));
+    let Some(image) = fields.text(path)? else { return Ok(None) };
+    if image.to_ascii_lowercase().contains("redoubt") {
+        return Ok(Some(image));
     }
-    Ok(named.filter(is_ours))
+    fields.replaced_images.push(image);
+    Ok(None)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub mod kubectl;
 pub mod objects;
 pub mod plan;
 pub mod render;
+pub mod tar;
 
 #[cfg(test)]
 mod samples;

@@ -1,6 +1,6 @@
 //! `redoubt-operator`, which `redoubt operator`, `redoubt instance` and `redoubt kubectl` run.
 
-use operator::{controller, instance, kinds, kubectl, render};
+use operator::{controller, instance, kinds, kubectl, render, tar};
 use std::env;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Write};
@@ -26,9 +26,11 @@ fn main() -> ExitCode {
     let mut words = env::args_os();
     let program = words.next().unwrap_or_default();
     let mut words: Vec<OsString> = words.collect();
-    // Under this name kubectl finds its plugin.
-    if Path::new(&program).file_stem().is_some_and(|name| name == "kubectl-redoubt") {
-        return kubectl::run(&words);
+    // The image links these names to this program.
+    match Path::new(&program).file_stem().and_then(|name| name.to_str()) {
+        Some("kubectl-redoubt") => return kubectl::run(&words),
+        Some("tar") => return tar::run(&words),
+        _ => {}
     }
     let command = if words.is_empty() { "--help".into() } else { words.remove(0) };
     match command.to_str().unwrap_or_default() {

@@ -17,7 +17,7 @@ pub use backup::{keeper_labels, restore_into, restorer, restorer_name};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::DynamicObject;
-pub use pod::{TEMPLATE, pod, tell_former_password};
+pub use pod::{TEMPLATE, has_internal_user, pod, tell_former_password};
 pub use secrets::{NotMade, secrets};
 use serde_json::{Value, json};
 pub use services::names as service_names;
@@ -29,7 +29,7 @@ pub fn shared(group: &Group, first_primary: Option<&str>) -> Vec<DynamicObject> 
     all.extend(config::maps(group, first_primary));
     all.extend(services::objects(group));
     all.push(budget::object_of(group));
-    all.extend(policy::object_of(group));
+    all.extend(policy::objects(group));
     all.extend(backup::keeper(group));
     all
 }

@@ -4,6 +4,7 @@
 
 use crate::kinds::{self, Beside, KINDS};
 use crate::objects;
+use kube::ResourceExt;
 use kube::core::DynamicObject;
 use std::ffi::OsString;
 use std::fs;
@@ -82,6 +83,10 @@ pub fn render(text: &str) -> Result<Rendered, Unreadable> {
             Ok(group) => {
                 let notes = group.unserved.iter().map(|path| format!("{name}: not served: {path}"));
                 rendered.notes.extend(notes);
+                let replaced = group.replaced_images.iter();
+                rendered.notes.extend(
+                    replaced.map(|image| format!("{name}: Redoubt's image replaces {image}")),
+                );
                 let first = group.members().first().map(|member| member.name.clone());
                 for object in objects::shared(&group, first.as_deref()) {
                     rendered.add(&object);
@@ -99,10 +104,40 @@ pub fn render(text: &str) -> Result<Rendered, Unreadable> {
             }
         }
     }
+    for object in documents.iter().filter(|object| !asks_for_a_group(object)) {
+        rendered.explain(object, &documents);
+    }
     Ok(rendered)
 }
 
 impl Rendered {
+    /// Reports an object of a supported API group from which nothing is created.
+    fn explain(&mut self, object: &DynamicObject, documents: &[DynamicObject]) {
+        let name = format!("{} {}", kind(object), object.name_any());
+        let group = object.types.as_ref().and_then(|types| types.api_version.split('/').next());
+        match KINDS
+            .iter()
+            .find(|known| known.name == kind(object))
+            .and_then(|known| known.belongs_to)
+        {
+            Some(needed) => {
+                let is_needed = |other: &DynamicObject| {
+                    kind(other) == needed
+                        && kinds::monitored(object).is_none_or(|name| name == other.name_any())
+                };
+                if !documents.iter().any(is_needed) {
+                    self.notes.push(format!(
+                        "{name}: has no effect without its {needed}; render them together"
+                    ));
+                }
+            }
+            None if KINDS.iter().any(|known| Some(known.group) == group) => {
+                self.refused.push(format!("{name} is refused: this kind is not supported"));
+            }
+            None => {}
+        }
+    }
+
     fn add(&mut self, object: &impl serde::Serialize) {
         // Every JSON document is a YAML document.
         let text = serde_json::to_string_pretty(object).unwrap_or_default();
@@ -128,8 +163,9 @@ fn beside(object: &DynamicObject, documents: &[DynamicObject]) -> Beside {
         let data = serde_json::from_value(found.data.get("data")?.clone()).ok()?;
         Some((name.clone(), data))
     };
-    let config_maps = kinds::config_maps(object).iter().filter_map(map).collect();
-    Beside { objects: near.cloned().collect(), config_maps }
+    let objects: Vec<DynamicObject> = near.clone().cloned().collect();
+    let config_maps = kinds::config_maps(object, &objects).iter().filter_map(map).collect();
+    Beside { objects, config_maps }
 }
 
 #[cfg(test)]
@@ -145,6 +181,9 @@ mod tests {
         assert!(both.objects.contains("\"name\": \"redis-ha-db-2-1\""));
         let alone = render(DATABASE).unwrap();
         assert_eq!((alone.objects.as_str(), alone.refused.len()), ("", 1));
+        assert!(render(ENTERPRISE).unwrap().notes[0].contains("has no effect"));
+        let other = ENTERPRISE.replace("RedisEnterpriseCluster", "RedisEnterpriseRemoteCluster");
+        assert_eq!(render(&other).unwrap().refused.len(), 1);
         assert!(render("a: [").is_err());
     }
 }

@@ -191,7 +191,12 @@ impl Sentinel {
         }
         instance.command.last_activity = now;
         match instance.command.pending.pop_front() {
-            Some(Purpose::Ping) => self.pong_arrived(id, reply, now),
+            Some(Purpose::Ping) => {
+                if matches!(reply, Reply::Error(text) if text.starts_with("NOAUTH")) {
+                    self.authenticate_on_request(id);
+                }
+                self.pong_arrived(id, reply, now);
+            }
             Some(Purpose::Info) => self.info_arrived(id, reply, now),
             Some(Purpose::AskDown) => self.down_answer_arrived(id, reply, now),
             Some(Purpose::HandOver) => self.hand_over_answered(id, reply, now),

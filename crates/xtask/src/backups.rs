@@ -6,7 +6,7 @@
 //! which the next cycle goes on. New snapshots are made all the while, and old ones removed.
 
 mod memory;
-mod place;
+pub mod place;
 mod stores;
 
 use crate::arguments::Arguments;

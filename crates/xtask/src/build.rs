@@ -11,17 +11,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Builds the binaries that tests start. There are no examples: the option turns on the features of dev-dependencies.
-const BINARIES: [&str; 9] = [
-    "build",
-    "--workspace",
-    "--examples",
-    "--bin",
-    "redoubt",
-    "--bin",
-    "redoubt-operator",
-    "--bin",
-    "testbed",
-];
+const BINARIES: [&str; 7] =
+    ["build", "--workspace", "--examples", "--bin", "redoubt", "--bin", "redoubt-operator"];
 /// Builds the server and the simulator with optimizations.
 pub const RELEASE: [&str; 6] = ["build", "--release", "--package", "redoubt", "--package", "sim"];
 /// Lints all targets.

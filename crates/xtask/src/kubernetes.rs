@@ -1,148 +1,205 @@
-//! `cargo xtask kubernetes`: groups in a real cluster on this machine, served and broken as in the field.
+//! `cargo xtask kubernetes`: scenarios on a real Kubernetes cluster on this machine.
 //!
-//! `testbed` runs the cluster, and this program once more inside of it, where services and names lead to pods. Each
-//! scenario has a namespace of its own.
+//! The task starts the cluster and runs itself again inside, where Services and DNS names work. Each scenario has a namespace
+//! of its own, which enforces the Pod Security Standard "restricted".
 
 mod backups;
+mod changes;
+mod clients;
+mod cluster;
 mod drills;
+mod images;
 mod login;
 mod mortal;
 mod neighbours;
 mod operator;
 mod plain;
+mod protection;
 mod secrets;
 mod served;
 mod sites;
 mod space;
 mod strangers;
+mod strict;
 mod switched;
 mod writer;
 
 use crate::arguments::Arguments;
-use crate::failure::{During, Failure, Outcome, ensure};
+use crate::failure::{Failure, Outcome, ensure};
+use crate::package::image;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
-use crate::{build, run, setup, workspace};
+use crate::{build, setup, workspace};
+use base::clock;
 use space::Space;
-use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::{env, fs};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{env, thread};
 
-/// Said to itself inside the cluster.
+/// The option with which the task runs itself inside the cluster.
 const INSIDE: &str = "--inside";
-
-/// How much longer clients may wait in `cargo xtask test`, which runs wherever it is to run.
+/// The number of scenarios that run at the same time.
+const CONCURRENCY: usize = 3;
+/// The factor by which clients may wait longer in `cargo xtask test`, where other suites run at the same time.
 const PATIENCE: u64 = 10;
+/// The scenarios of `cargo xtask test`.
+const QUICK: &str = "quick-start,primary-killed,guide-cluster";
+/// The scenario that runs only with `--previous-image`.
+const UPGRADE: &str = "upgrade";
 
-/// Plays in a namespace.
-type Play = fn(&Space) -> Outcome;
+type Scenario = (&'static str, fn(&Space) -> Outcome);
 
-/// What is played, and whether `cargo xtask test` does, too.
-const SCENARIOS: [(&str, bool, Play); 31] = [
-    ("plain-pods", true, plain::serve),
-    ("guide-failover", true, served::failover),
-    ("guide-cluster", true, served::cluster),
-    ("guide-enterprise", true, served::enterprise),
-    ("primary-killed", true, drills::killed),
-    ("primary-deleted", true, drills::deleted),
-    // What a machine has acknowledged and not yet sent goes with it: that is rare, and no fault.
-    ("node-lost", false, drills::node_lost),
-    ("without-operator", true, drills::without_operator),
-    ("without-api-server", false, drills::without_api_server_for_a_moment),
-    ("service-without-api-server", false, drills::passed_on),
-    ("all-deleted", false, drills::all_deleted),
-    ("new-image", false, drills::rolled),
-    ("bad-image", false, drills::rolled_badly),
-    ("setting", false, drills::set),
-    ("volume", false, drills::grown),
-    ("scaled", false, drills::scaled),
-    ("password", false, secrets::password),
-    ("another-password", false, secrets::another_password),
-    ("password-switched", false, switched::own),
-    ("password-switched-failover", false, switched::failover),
-    ("password-switched-cluster", false, switched::cluster),
-    ("password-switched-enterprise", false, switched::enterprise),
-    ("certificate", false, secrets::certificate),
-    ("addresses", false, neighbours::swapped),
-    ("strangers", false, strangers::left_alone),
-    ("other-site", false, sites::followed),
-    ("backup", false, backups::restored),
-    ("backup-cluster", false, backups::resharded),
-    ("operator-killed", false, mortal::survived),
-    ("silent-node", false, drills::node_silent),
-    ("minute-without-api-server", false, drills::without_api_server),
+/// Scenarios that stay within their namespace.
+const CONCURRENT: [Scenario; 34] = [
+    ("quick-start", served::quick_start),
+    ("guide-failover", served::failover),
+    ("guide-cluster", served::cluster),
+    ("guide-enterprise", served::enterprise),
+    ("guide-chart", served::chart),
+    ("plain-pods", plain::serve),
+    ("primary-killed", drills::killed),
+    ("primary-deleted", drills::deleted),
+    ("all-deleted", drills::all_deleted),
+    ("hung-server", drills::hung),
+    ("new-image", drills::rolled),
+    ("bad-image", drills::rolled_badly),
+    ("setting", drills::set),
+    ("volume", drills::grown),
+    ("scaled", drills::scaled),
+    ("shards", changes::shards),
+    ("fixed-volume", changes::fixed_volume),
+    ("password", secrets::password),
+    ("another-password", secrets::another_password),
+    ("password-switched", switched::own),
+    ("password-switched-failover", switched::failover),
+    ("password-switched-cluster", switched::cluster),
+    ("password-switched-enterprise", switched::enterprise),
+    ("certificate", secrets::certificate),
+    ("default-user-off", protection::default_user_off),
+    ("sentinel-password", protection::sentinel_password),
+    ("foreign-tls", protection::foreign_tls),
+    ("volume-contents", protection::volume_contents),
+    ("strangers", strangers::left_alone),
+    ("name-conflict", strangers::name_conflict),
+    ("strict-namespace", strict::namespace),
+    ("other-site", sites::followed),
+    ("bootstrap-node", sites::bootstrapped),
+    ("backup", backups::restored),
+];
+
+/// Scenarios that disturb nodes, the API server or the operator, or that need the processors.
+const EXCLUSIVE: [Scenario; 15] = [
+    ("backup-s3", backups::in_object_store),
+    ("memory-limit", changes::memory_limit),
+    ("clients", clients::through_service),
+    ("without-operator", drills::without_operator),
+    ("without-api-server", drills::without_api_server_for_a_moment),
+    ("service-without-api-server", drills::passed_on),
+    ("minute-without-api-server", drills::without_api_server),
+    ("blocked-api-server", strict::blocked_api_server),
+    ("addresses", neighbours::swapped),
+    ("backup-cluster", backups::resharded),
+    ("operator-killed", mortal::survived),
+    ("silent-node", drills::node_silent),
+    ("node-lost", drills::node_lost),
+    ("many-deployments", strict::many_deployments),
+    (UPGRADE, clients::upgrade),
 ];
 
 /// Runs the task.
 ///
 /// # Errors
-/// When this machine has no such cluster, or a scenario fails.
+/// When this machine cannot run the cluster, or a scenario fails.
 pub fn task(mut arguments: Arguments) -> Outcome {
-    let only = arguments.text("--only")?;
-    let path = arguments.text("--program")?;
-    let (is_inside, is_quick) = (arguments.flag(INSIDE), arguments.flag("--quick"));
-    let is_built = arguments.flag("--no-build");
+    let is_quick = arguments.flag("--quick");
+    let only = arguments.text("--only")?.or(is_quick.then(|| QUICK.to_owned()));
+    let (program, archive) = (arguments.text("--program")?, arguments.text("--image")?);
+    let previous = arguments.text("--previous-image")?;
+    let [is_inside, is_built, is_list, is_shell] =
+        [INSIDE, "--no-build", "--list", "--shell"].map(|name| arguments.flag(name));
     arguments.finish()?;
-    let mut verdicts = Verdicts::default();
-    if is_inside {
-        verdicts.outcome("kubernetes: the operator", operator::install());
-        play(only.as_deref(), is_quick, &mut verdicts);
-        return verdicts.finish();
+    let known: Vec<&str> = CONCURRENT.iter().chain(&EXCLUSIVE).map(|(name, _)| *name).collect();
+    let mut names = only.as_ref().map_or_else(|| known.clone(), |only| only.split(',').collect());
+    names.retain(|name| *name != UPGRADE || previous.is_some() || only.is_some());
+    if let Some(unknown) = names.iter().find(|name| !known.contains(name)) {
+        return Err(Failure::new(format!("unknown scenario \"{unknown}\"; see --list")));
     }
+    if is_list {
+        println!("{}", known.join("\n"));
+        return Ok(());
+    }
+    if is_inside {
+        return run(&names, if is_quick { PATIENCE } else { 1 });
+    }
+    ensure(!names.contains(&UPGRADE) || previous.is_some(), || {
+        format!("{UPGRADE} needs --previous-image")
+    })?;
+    let cgroups = cluster::Cgroups::create()?;
     if !is_built {
         build::binaries()?;
     }
-    start(path.as_deref(), only.as_deref(), is_quick)
+    prepare_clients(&names)?;
+    let archive =
+        archive.map_or_else(|| development_image(program.as_deref()), |path| Ok(path.into()))?;
+    let mut images = images::all(&std::path::absolute(archive)?)?;
+    images.extend(previous.map(|path| ("redoubt:previous".to_owned(), path.into())));
+    let xtask = env::current_exe()?.display().to_string();
+    let mut command =
+        vec![xtask, "kubernetes".into(), INSIDE.into(), "--only".into(), names.join(",")];
+    command.extend(is_quick.then(|| "--quick".to_owned()));
+    cluster::run(&cgroups, &images, &if is_shell { vec!["bash".to_owned()] } else { command })
 }
 
-/// Starts the cluster and plays inside; `path` is that of the server's program.
-fn start(path: Option<&str>, only: Option<&str>, is_quick: bool) -> Outcome {
-    ensure(rustix::process::geteuid().is_root(), || "only root can run a cluster".to_owned())
-        .map_err(Failure::missing)?;
-    let bridge = "ip link add one type bridge && ip link add two type veth peer name three";
-    run::quietly("unshare", &["--net", "--mount", "--pid", "--fork", "sh", "-c", bridge])
-        .during(|| "this machine has no networks for pods".to_owned())
-        .map_err(Failure::missing)?;
-    let kubernetes = setup::kubernetes::find()?;
-    let built = workspace::target().join("debug");
-    let mut testbed = Command::new(built.join("testbed"));
-    testbed.arg("--kubernetes").arg(kubernetes);
-    let programs = programs(path, &built)?;
-    let definitions = programs.join("definitions.yaml");
-    let said = run::output(Command::new(programs.join("redoubt-operator")).arg("crds"))?;
-    fs::write(&definitions, said)?;
-    testbed.arg("--programs").arg(programs).arg("--apply").arg(definitions);
-    testbed.arg("--dir").arg(workspace::scratch("kubernetes")?);
-    testbed.arg(env::current_exe()?).args(["kubernetes", INSIDE]);
-    testbed.args(only.iter().flat_map(|name| ["--only", name]));
-    testbed.args(is_quick.then_some("--quick"));
-    run::finish(&mut testbed)
-}
-
-/// A folder with what images hold.
-fn programs(path: Option<&str>, built: &Path) -> Outcome<PathBuf> {
-    let folder = workspace::scratch("kubernetes-programs")?;
-    let server = Program::chosen(path, "redoubt")?.command();
-    fs::copy(server.get_program(), folder.join("redoubt"))?;
-    fs::copy(built.join("redoubt-operator"), folder.join("redoubt-operator"))?;
-    for name in ["redis-cli", "redis-server", "redis-sentinel"] {
-        symlink("redoubt", folder.join(name))?;
+/// Fetches what the scenarios run besides Kubernetes. The cluster has no network access.
+fn prepare_clients(names: &[&str]) -> Outcome {
+    if names.contains(&"backup-s3") {
+        setup::stores::seaweedfs()?;
     }
-    Ok(folder)
+    if names.contains(&"clients") {
+        setup::clients::present()?;
+        setup::clients::redis_py_5()?;
+    }
+    Ok(())
 }
 
-fn play(only: Option<&str>, is_quick: bool, verdicts: &mut Verdicts) {
-    let patience = if is_quick { PATIENCE } else { 1 };
-    for (name, is_always, play) in SCENARIOS {
-        if only.is_none_or(|only| only.split(',').any(|only| only == name))
-            && (is_always || !is_quick)
-        {
-            verdicts.step(name, |verdicts| {
-                let played = Space::new(name, patience).and_then(|space| play(&space));
-                verdicts.outcome(&format!("kubernetes: {name}"), played);
-                Ok(())
-            });
-        }
+/// The image of `cargo xtask image`, with the server at `program` and the development build of the operator.
+fn development_image(program: Option<&str>) -> Outcome<PathBuf> {
+    let server = Program::chosen(program, "redoubt")?.command().get_program().into();
+    let programs = [server, workspace::target().join("debug/redoubt-operator")];
+    image::write(&workspace::scratch("kubernetes-redoubt")?, env::consts::ARCH, &programs)
+}
+
+/// Installs the operator and runs the scenarios.
+fn run(names: &[&str], patience: u64) -> Outcome {
+    operator::install()?;
+    let select =
+        |all: &[Scenario]| all.iter().copied().filter(|(name, _)| names.contains(name)).collect();
+    let mut verdicts = Verdicts::default();
+    for (scenarios, threads) in [(select(&CONCURRENT), CONCURRENCY), (select(&EXCLUSIVE), 1)] {
+        let (scenarios, next): (Vec<Scenario>, _) = (scenarios, AtomicUsize::new(0));
+        let (sender, results) = std::sync::mpsc::channel();
+        thread::scope(|scope| {
+            for sender in vec![sender; threads] {
+                let (scenarios, next) = (&scenarios, &next);
+                scope.spawn(move || {
+                    while let Some((name, play)) =
+                        scenarios.get(next.fetch_add(1, Ordering::Relaxed))
+                    {
+                        // Concurrent scenarios share the processors.
+                        let (start, patience) = (clock::monotonic(), patience.max(threads as u64));
+                        let outcome = Space::new(name, patience).and_then(|space| {
+                            play(&space).inspect_err(|_| space.save_diagnostics())
+                        });
+                        let seconds = clock::monotonic().since(start).0 / 1000;
+                        // The receiver outlives this thread.
+                        let _ = sender.send((format!("kubernetes: {name} ({seconds} s)"), outcome));
+                    }
+                });
+            }
+            for (name, outcome) in results {
+                verdicts.outcome(&name, outcome);
+            }
+        });
     }
+    verdicts.finish()
 }

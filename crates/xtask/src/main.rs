@@ -92,9 +92,10 @@ cargo xtask interop [--program PATH] [--kind redoubt|stock] [--only NAME] [--lis
                   [--peer redis7|redis8|valkey9] [--jobs 4]
                                  Redoubt next to Redis 7.0, Redis 8.8 and Valkey 9.1: replication,
                                  Sentinel, cluster, files and replies
-cargo xtask kubernetes [--only NAME,...] [--quick] [--program PATH] [--no-build]
-                                 groups in a real cluster on this machine, broken in every way while
-                                 clients write; as root; --quick leaves out what takes long
+cargo xtask kubernetes [--only NAME,...] [--quick] [--list] [--image ARCHIVE] [--previous-image ARCHIVE]
+                  [--program PATH] [--no-build] [--shell]
+                                 scenarios on a three-node Kubernetes cluster on this machine; as root.
+                                 --quick runs those of CI; --shell opens a shell in the cluster instead
 cargo xtask differential [--commands 1000000] [--seed 1] [--types lists,sets] [--replicated]
                   [--program PATH] [--kind redoubt|stock]
                                  the same drawn commands to Redoubt and stock, or to a primary

@@ -8,10 +8,10 @@ mod build;
 mod completion;
 mod help;
 pub mod image;
-mod layout;
+pub mod layout;
 mod man;
 pub mod profile;
-mod tree;
+pub mod tree;
 
 use crate::arguments::Arguments;
 use crate::failure::{During, Outcome};

@@ -63,17 +63,23 @@ pub const LONG: &[Suite] = &[
     suite("cluster-manager", "interop --only cluster-manager-lines --program SERVER"),
     suite("cluster-traps", "interop --only traps-of-clusters --program SERVER"),
     suite(
-        "kubernetes-failures",
-        "kubernetes --program SERVER --only node-lost,silent-node,all-deleted,operator-killed,addresses",
+        "kubernetes-manifests",
+        "kubernetes --program SERVER --only guide-failover,guide-enterprise,guide-chart,plain-pods,default-user-off,sentinel-password,foreign-tls,volume-contents,strangers,name-conflict,strict-namespace",
     ),
     suite(
+        "kubernetes-failures",
+        "kubernetes --program SERVER --only primary-deleted,all-deleted,hung-server,without-operator,silent-node,node-lost",
+    ),
+    suite("kubernetes-operator", "kubernetes --program SERVER --only operator-killed,addresses"),
+    suite(
         "kubernetes-api-server",
-        "kubernetes --program SERVER --only without-api-server,service-without-api-server,minute-without-api-server",
+        "kubernetes --program SERVER --only without-api-server,service-without-api-server,minute-without-api-server,blocked-api-server",
     ),
     suite(
         "kubernetes-changes",
-        "kubernetes --program SERVER --only new-image,bad-image,setting,volume,scaled,strangers",
+        "kubernetes --program SERVER --only new-image,bad-image,setting,volume,scaled,shards,fixed-volume,memory-limit",
     ),
+    suite("kubernetes-clients", "kubernetes --program SERVER --only clients"),
     suite(
         "kubernetes-secrets",
         "kubernetes --program SERVER --only password,another-password,certificate,password-switched",
@@ -84,8 +90,9 @@ pub const LONG: &[Suite] = &[
     ),
     suite(
         "kubernetes-backups",
-        "kubernetes --program SERVER --only backup,backup-cluster,other-site",
+        "kubernetes --program SERVER --only backup,backup-s3,backup-cluster,other-site,bootstrap-node",
     ),
+    suite("kubernetes-scale", "kubernetes --program SERVER --only many-deployments"),
 ];
 
 impl Suite {

@@ -63,6 +63,7 @@
         "name": "v1",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -75,30 +76,29 @@
               },
               "spec": {
                 "default": {},
-                "description": "What the group is like. An empty one is a primary with two replicas, a password, and no volumes.",
+                "description": "The desired state of the group. An empty spec gives a primary and two replicas with a generated password and no volumes.",
                 "properties": {
                   "affinity": {
-                    "description": "Where pods run; otherwise apart from each other, if they can.",
-                    "properties": {},
+                    "description": "The affinity of the pods. By default, the servers of a shard prefer different nodes and zones.",
                     "type": "object",
                     "x-kubernetes-preserve-unknown-fields": true
                   },
                   "backup": {
-                    "description": "Backups: a snapshot now and then, and every change behind it.",
+                    "description": "Continuous backup, with point-in-time recovery.",
                     "properties": {
                       "access": {
-                        "description": "A secret whose keys are variables that open the store, such as AWS_ACCESS_KEY_ID.",
+                        "description": "A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.",
                         "type": "string"
                       },
                       "authority": {
-                        "description": "Who has signed the store's certificate; the image knows no authority.",
+                        "description": "The CA certificates for the object store. Required for HTTPS, because the image has none. The default key is \"ca.crt\".",
                         "properties": {
                           "key": {
-                            "description": "The key there; otherwise `ca.crt`.",
+                            "description": "The key in the secret.",
                             "type": "string"
                           },
                           "secret": {
-                            "description": "The secret that holds it.",
+                            "description": "The name of a secret in this namespace.",
                             "type": "string"
                           }
                         },
@@ -108,32 +108,32 @@
                         "type": "object"
                       },
                       "claim": {
-                        "description": "A claim, instead of a store.",
+                        "description": "A PersistentVolumeClaim to use instead of an object store.",
                         "type": "string"
                       },
                       "every": {
-                        "description": "How often there is a snapshot; otherwise 24h.",
+                        "description": "The interval between full snapshots, such as 30m, 12h or 7d. The default is 24h.",
                         "pattern": "^[0-9]+[smhd]$",
                         "type": "string"
                       },
                       "folder": {
-                        "description": "The folder of the claim; otherwise the group's name.",
+                        "description": "The directory on the claim. The default is the name of the group.",
                         "type": "string"
                       },
                       "keep": {
-                        "description": "How long one can go back; otherwise 30d.",
+                        "description": "The retention period: how far back a restore can go. The default is 30d.",
                         "pattern": "^[0-9]+[smhd]$",
                         "type": "string"
                       },
                       "passphrase": {
-                        "description": "Encrypts what lies there.",
+                        "description": "The passphrase or age identity that encrypts the backups. The default key is \"passphrase\".",
                         "properties": {
                           "key": {
-                            "description": "The key there; otherwise `passphrase`.",
+                            "description": "The key in the secret.",
                             "type": "string"
                           },
                           "secret": {
-                            "description": "The secret that holds it.",
+                            "description": "The name of a secret in this namespace.",
                             "type": "string"
                           }
                         },
@@ -142,8 +142,24 @@
                         ],
                         "type": "object"
                       },
+                      "podLabels": {
+                        "additionalProperties": {
+                          "type": "string"
+                        },
+                        "description": "Additional labels of that pod, such as \"azure.workload.identity/use\".",
+                        "type": "object"
+                      },
+                      "resources": {
+                        "description": "The CPU and memory requests and limits of the container that accesses the store.",
+                        "type": "object",
+                        "x-kubernetes-preserve-unknown-fields": true
+                      },
+                      "serviceAccountName": {
+                        "description": "The service account of the pod that accesses the store, for workload identity.",
+                        "type": "string"
+                      },
                       "store": {
-                        "description": "s3://BUCKET/FOLDER, az:// or gs://, for this group alone.",
+                        "description": "An object store location that no other group uses: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX.",
                         "pattern": "^(s3|az|gs)://.+",
                         "type": "string"
                       }
@@ -151,20 +167,21 @@
                     "type": "object"
                   },
                   "exporter": {
-                    "description": "An exporter for Prometheus beside each server.",
+                    "description": "A Prometheus exporter in the pod of each server.",
                     "properties": {
                       "args": {
+                        "description": "The command-line arguments of the exporter.",
                         "items": {
                           "type": "string"
                         },
                         "type": "array"
                       },
                       "enabled": {
-                        "description": "Whether there is one.",
+                        "description": "Adds the exporter. The default is false.",
                         "type": "boolean"
                       },
                       "env": {
-                        "description": "Variables of its environment.",
+                        "description": "The environment variables of the exporter.",
                         "items": {
                           "type": "object",
                           "x-kubernetes-preserve-unknown-fields": true
@@ -172,29 +189,26 @@
                         "type": "array"
                       },
                       "image": {
-                        "description": "Its image; ours if there is none.",
+                        "description": "The image of an exporter such as redis_exporter. The default is Redoubt's own exporter.",
                         "type": "string"
                       },
                       "imagePullPolicy": {
-                        "description": "When to pull it.",
+                        "description": "The pull policy of the image: Always, IfNotPresent or Never.",
                         "type": "string"
                       },
                       "port": {
-                        "description": "Where it listens; otherwise at 9121.",
-                        "format": "int32",
+                        "description": "The port of the metrics. The default is 9121.",
                         "maximum": 65535,
                         "minimum": 1,
                         "type": "integer"
                       },
                       "resources": {
-                        "description": "What it may use.",
-                        "properties": {},
+                        "description": "The CPU and memory requests and limits of the exporter.",
                         "type": "object",
                         "x-kubernetes-preserve-unknown-fields": true
                       },
                       "securityContext": {
-                        "description": "What it is allowed.",
-                        "properties": {},
+                        "description": "The security context of the exporter.",
                         "type": "object",
                         "x-kubernetes-preserve-unknown-fields": true
                       }
@@ -202,15 +216,15 @@
                     "type": "object"
                   },
                   "image": {
-                    "description": "The image of the pods, if not the operator's.",
+                    "description": "The image of the pods. The default is the operator's image, so upgrading the operator upgrades the group.",
                     "type": "string"
                   },
                   "imagePullPolicy": {
-                    "description": "When to pull it.",
+                    "description": "The pull policy of the image: Always, IfNotPresent or Never.",
                     "type": "string"
                   },
                   "imagePullSecrets": {
-                    "description": "Secrets for pulling images.",
+                    "description": "Secrets in this namespace for pulling images.",
                     "items": {
                       "type": "object",
                       "x-kubernetes-preserve-unknown-fields": true
@@ -218,14 +232,18 @@
                     "type": "array"
                   },
                   "networkPolicy": {
-                    "description": "A network policy that lets clients reach servers and sentinels, and nobody else anything more.",
+                    "description": "A NetworkPolicy that allows the connections that the group needs, and no others.",
                     "properties": {
+                      "egress": {
+                        "description": "Also covers outgoing connections, which a default-deny namespace requires. The default is true, unless podTemplate adds containers.",
+                        "type": "boolean"
+                      },
                       "enabled": {
-                        "description": "Whether there is one.",
+                        "description": "Creates the policy. The default is false.",
                         "type": "boolean"
                       },
                       "from": {
-                        "description": "Who else reaches servers and sentinels, as in a NetworkPolicy; otherwise everybody.",
+                        "description": "The clients that may connect to servers and sentinels, as peers of a NetworkPolicy. The default is everyone.",
                         "items": {
                           "type": "object",
                           "x-kubernetes-preserve-unknown-fields": true
@@ -239,40 +257,41 @@
                     "additionalProperties": {
                       "type": "string"
                     },
-                    "description": "Labels of the nodes where pods run.",
+                    "description": "The labels that a node needs to run the pods.",
                     "type": "object"
                   },
                   "password": {
-                    "description": "The password of the user `default`. One is made if no secret is named.",
+                    "description": "The password of the default user. The operator generates one unless a secret is named.",
                     "properties": {
                       "enabled": {
-                        "description": "false lets everybody in.",
+                        "description": "Set to false to let clients connect without a password. The default is true.",
                         "type": "boolean"
                       },
                       "key": {
-                        "description": "Its key there; otherwise `password`.",
+                        "description": "The key of the password in the secret. The default is \"password\".",
                         "type": "string"
                       },
                       "secret": {
-                        "description": "The secret that holds it; otherwise `<name>-password`.",
+                        "description": "The secret that contains the password. The default is a generated secret, NAME-password.",
                         "type": "string"
                       }
                     },
                     "type": "object"
                   },
                   "podTemplate": {
-                    "description": "Labels, annotations and `spec` of pods. A container called redis is the server's own.",
+                    "description": "Labels, annotations and spec fields to add to the pods. A container named redis configures the server's container.",
+                    "type": "object",
                     "x-kubernetes-preserve-unknown-fields": true
                   },
                   "priorityClassName": {
-                    "description": "How important pods are.",
+                    "description": "The priority class of the pods.",
                     "type": "string"
                   },
                   "replicaOf": {
-                    "description": "Another group that this one follows. Its servers take no writes until this is taken out; then one of them leads.",
+                    "description": "Makes the group a read-only replica of another group. Remove the field to promote the group.",
                     "properties": {
                       "addresses": {
-                        "description": "Servers or sentinels of it, HOST:PORT. The first that answers says who its primary is.",
+                        "description": "Servers or sentinels of the other group, as HOST:PORT. The first one that answers is asked for the primary.",
                         "items": {
                           "pattern": "^[^/ ]+:[0-9]+$",
                           "type": "string"
@@ -282,18 +301,18 @@
                         "type": "array"
                       },
                       "masterName": {
-                        "description": "The name by which its sentinels know it, if they know several.",
+                        "description": "The name of the other group in its sentinels. Required if they monitor several groups.",
                         "type": "string"
                       },
                       "password": {
-                        "description": "Its password.",
+                        "description": "The password of the other group. The default key is \"password\".",
                         "properties": {
                           "key": {
-                            "description": "The key there; otherwise `password`.",
+                            "description": "The key in the secret.",
                             "type": "string"
                           },
                           "secret": {
-                            "description": "The secret that holds it.",
+                            "description": "The name of a secret in this namespace.",
                             "type": "string"
                           }
                         },
@@ -309,27 +328,26 @@
                     "type": "object"
                   },
                   "resources": {
-                    "description": "What a server may use.",
-                    "properties": {},
+                    "description": "The CPU and memory requests and limits of each server.",
                     "type": "object",
                     "x-kubernetes-preserve-unknown-fields": true
                   },
                   "restore": {
-                    "description": "The backup that this group begins with.",
+                    "description": "The backup that a new group starts from.",
                     "properties": {
                       "access": {
-                        "description": "A secret whose keys are variables that open the store, such as AWS_ACCESS_KEY_ID.",
+                        "description": "A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.",
                         "type": "string"
                       },
                       "authority": {
-                        "description": "Who has signed the store's certificate; the image knows no authority.",
+                        "description": "The CA certificates for the object store. Required for HTTPS, because the image has none. The default key is \"ca.crt\".",
                         "properties": {
                           "key": {
-                            "description": "The key there; otherwise `ca.crt`.",
+                            "description": "The key in the secret.",
                             "type": "string"
                           },
                           "secret": {
-                            "description": "The secret that holds it.",
+                            "description": "The name of a secret in this namespace.",
                             "type": "string"
                           }
                         },
@@ -339,22 +357,22 @@
                         "type": "object"
                       },
                       "claim": {
-                        "description": "A claim, instead of a store.",
+                        "description": "A PersistentVolumeClaim to use instead of an object store.",
                         "type": "string"
                       },
                       "folder": {
-                        "description": "The folder of the claim; otherwise the group's name.",
+                        "description": "The directory on the claim. The default is the name of the group.",
                         "type": "string"
                       },
                       "passphrase": {
-                        "description": "Encrypts what lies there.",
+                        "description": "The passphrase or age identity that encrypts the backups. The default key is \"passphrase\".",
                         "properties": {
                           "key": {
-                            "description": "The key there; otherwise `passphrase`.",
+                            "description": "The key in the secret.",
                             "type": "string"
                           },
                           "secret": {
-                            "description": "The secret that holds it.",
+                            "description": "The name of a secret in this namespace.",
                             "type": "string"
                           }
                         },
@@ -363,13 +381,29 @@
                         ],
                         "type": "object"
                       },
+                      "podLabels": {
+                        "additionalProperties": {
+                          "type": "string"
+                        },
+                        "description": "Additional labels of that pod, such as \"azure.workload.identity/use\".",
+                        "type": "object"
+                      },
+                      "resources": {
+                        "description": "The CPU and memory requests and limits of the container that accesses the store.",
+                        "type": "object",
+                        "x-kubernetes-preserve-unknown-fields": true
+                      },
+                      "serviceAccountName": {
+                        "description": "The service account of the pod that accesses the store, for workload identity.",
+                        "type": "string"
+                      },
                       "store": {
-                        "description": "s3://BUCKET/FOLDER, az:// or gs://, for this group alone.",
+                        "description": "An object store location that no other group uses: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX.",
                         "pattern": "^(s3|az|gs)://.+",
                         "type": "string"
                       },
                       "to": {
-                        "description": "As it was then: 2026-12-24T02:03:04Z; otherwise the latest there is.",
+                        "description": "The point in time to restore, such as 2026-12-24T02:03:04Z. The default is the latest.",
                         "type": "string"
                       }
                     },
@@ -379,29 +413,28 @@
                     "additionalProperties": {
                       "x-kubernetes-preserve-unknown-fields": true
                     },
-                    "description": "Such as `down-after-milliseconds: 1000`.",
+                    "description": "Sentinel's settings for this group by name, such as \"down-after-milliseconds: 1000\".",
                     "type": "object"
                   },
                   "servers": {
                     "default": 3,
-                    "description": "Servers of each shard: a primary and its replicas.",
-                    "format": "int32",
+                    "description": "The number of servers in each shard: one primary and its replicas.",
                     "maximum": 1000,
                     "minimum": 1,
                     "type": "integer"
                   },
                   "service": {
-                    "description": "The service `<name>`, which leads to the primary.",
+                    "description": "The Service that has the name of the group and routes to the primary.",
                     "properties": {
                       "annotations": {
                         "additionalProperties": {
                           "type": "string"
                         },
-                        "description": "Its annotations.",
+                        "description": "The annotations of the Service.",
                         "type": "object"
                       },
                       "type": {
-                        "description": "How it is reached.",
+                        "description": "The type of the Service. The default is ClusterIP.",
                         "enum": [
                           "ClusterIP",
                           "NodePort",
@@ -413,32 +446,31 @@
                     "type": "object"
                   },
                   "serviceAccountName": {
-                    "description": "The account of the pods; otherwise the group has its own.",
+                    "description": "The service account of the pods. The operator creates one by default, and binds the agents' role to it in either case.",
                     "type": "string"
                   },
                   "settings": {
                     "additionalProperties": {
                       "x-kubernetes-preserve-unknown-fields": true
                     },
-                    "description": "Lines of redis.conf by name, such as `maxmemory-policy: allkeys-lru`. Unless it is set, maxmemory is three quarters of the limit of memory.",
+                    "description": "Settings of redis.conf by name, such as \"maxmemory-policy: allkeys-lru\". A list repeats a setting. maxmemory defaults to three quarters of the memory limit.",
                     "type": "object"
                   },
                   "shards": {
-                    "description": "Shards of a Redis Cluster; 1 is none.",
-                    "format": "int32",
+                    "description": "The number of shards. 1, the default, is a replicated group with Sentinel. 3 or more is a Redis Cluster.",
                     "maximum": 1000,
                     "minimum": 1,
                     "type": "integer"
                   },
                   "stopped": {
-                    "description": "No pods run. Volumes stay.",
+                    "description": "Deletes all pods and keeps the volumes.",
                     "type": "boolean"
                   },
                   "storage": {
-                    "description": "The volume of each server. Without it data live as long as a pod.",
+                    "description": "A persistent volume for each server. It also enables the append-only file. Without it, data is lost with the last pod.",
                     "properties": {
                       "reclaim": {
-                        "description": "Whether volumes go with this object.",
+                        "description": "What happens to the volumes when this object is deleted. The default is Retain.",
                         "enum": [
                           "Retain",
                           "Delete"
@@ -446,11 +478,11 @@
                         "type": "string"
                       },
                       "size": {
-                        "description": "Such as 10Gi. It can grow.",
+                        "description": "The size of each volume, such as 10Gi. It can be increased if the storage class allows expansion.",
                         "type": "string"
                       },
                       "storageClassName": {
-                        "description": "The class of the volume; otherwise the usual one.",
+                        "description": "The storage class. The default is the cluster's default class.",
                         "type": "string"
                       }
                     },
@@ -460,21 +492,21 @@
                     "type": "object"
                   },
                   "tls": {
-                    "description": "Encrypts all connections. Certificates are made if no secret is named.",
+                    "description": "Encrypts all connections. The operator generates a CA and a certificate unless a secret is named.",
                     "properties": {
                       "enabled": {
-                        "description": "Whether it does.",
+                        "description": "Enables TLS. The default is true if a secret is named, and false otherwise.",
                         "type": "boolean"
                       },
                       "secret": {
-                        "description": "A secret with tls.crt, tls.key and ca.crt; otherwise `<name>-tls`.",
+                        "description": "A secret with tls.crt, tls.key and ca.crt. The default is a generated secret, NAME-tls.",
                         "type": "string"
                       }
                     },
                     "type": "object"
                   },
                   "tolerations": {
-                    "description": "Taints that pods put up with.",
+                    "description": "The tolerations of the pods.",
                     "items": {
                       "type": "object",
                       "x-kubernetes-preserve-unknown-fields": true
@@ -482,7 +514,7 @@
                     "type": "array"
                   },
                   "topologySpreadConstraints": {
-                    "description": "How pods spread.",
+                    "description": "The topology spread constraints of the pods.",
                     "items": {
                       "type": "object",
                       "x-kubernetes-preserve-unknown-fields": true
@@ -490,14 +522,14 @@
                     "type": "array"
                   },
                   "users": {
-                    "description": "Users, in the syntax of an ACL file.",
+                    "description": "ACL users. If they include the default user, that definition replaces the password.",
                     "properties": {
                       "key": {
-                        "description": "The key there; otherwise `users.acl`.",
+                        "description": "The key of the file in the secret. The default is \"users.acl\".",
                         "type": "string"
                       },
                       "secret": {
-                        "description": "The secret that holds them.",
+                        "description": "The secret that contains the ACL file. Changes apply without a restart.",
                         "type": "string"
                       }
                     },
@@ -510,31 +542,80 @@
                 "type": "object"
               },
               "status": {
-                "type": "object",
-                "x-kubernetes-preserve-unknown-fields": true
+                "description": "The observed state of the group.",
+                "properties": {
+                  "conditions": {
+                    "description": "The conditions of the group. Ready is true when all pods serve and the Service routes to the primary.",
+                    "items": {
+                      "type": "object",
+                      "x-kubernetes-preserve-unknown-fields": true
+                    },
+                    "type": "array"
+                  },
+                  "inSync": {
+                    "description": "The number of replicas that are in sync with their primary.",
+                    "minimum": 0,
+                    "type": "integer"
+                  },
+                  "lag": {
+                    "description": "The longest time, in seconds, since a replica heard from its primary.",
+                    "minimum": 0,
+                    "type": "integer"
+                  },
+                  "lastBackup": {
+                    "description": "The name of the newest complete backup.",
+                    "type": "string"
+                  },
+                  "lastFailover": {
+                    "description": "When the primary last changed.",
+                    "type": "string"
+                  },
+                  "primary": {
+                    "description": "The pod of the primary. For a Redis Cluster, the pods of all primaries, separated by commas.",
+                    "type": "string"
+                  },
+                  "ready": {
+                    "description": "The number of ready servers and the desired number, such as 2/3.",
+                    "type": "string"
+                  },
+                  "selector": {
+                    "description": "The label selector of the pods, for kubectl scale.",
+                    "type": "string"
+                  },
+                  "servers": {
+                    "description": "The number of server pods in each shard, for kubectl scale.",
+                    "minimum": 0,
+                    "type": "integer"
+                  },
+                  "version": {
+                    "description": "The version of the servers.",
+                    "type": "string"
+                  }
+                },
+                "type": "object"
               }
             },
             "required": [],
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "two shards have no majority when one is gone: shards has to be 1, or 3 at least",
+                "message": "shards must be 1 or at least 3, because two shards have no majority after a failure",
                 "rule": "!has(self.spec.shards) || self.spec.shards != 2"
               },
               {
-                "message": "a group with shards is a Redis Cluster, which cannot follow another one: replicaOf needs a group without shards",
+                "message": "replicaOf is not supported for a group with shards",
                 "rule": "!has(self.spec.shards) || self.spec.shards < 2 || !has(self.spec.replicaOf)"
               },
               {
-                "message": "a group that follows another begins with that one's data: replicaOf and restore exclude each other",
+                "message": "replicaOf and restore are mutually exclusive",
                 "rule": "!(has(self.spec.replicaOf) && has(self.spec.restore))"
               },
               {
-                "message": "a group that has data of its own cannot follow another: make a new one that does",
+                "message": "replicaOf cannot be added to an existing group; create a new group",
                 "rule": "!has(self.spec.replicaOf) || has(oldSelf.spec.replicaOf)"
               },
               {
-                "message": "only a new group can begin with a backup: make one",
+                "message": "restore cannot be added to an existing group; create a new group",
                 "rule": "!has(self.spec.restore) || has(oldSelf.spec.restore)"
               },
               {
@@ -546,7 +627,7 @@
                 "rule": "!has(self.spec.restore) || has(self.spec.restore.store) != has(self.spec.restore.claim)"
               },
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -615,6 +696,7 @@
         "name": "v1",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -633,11 +715,11 @@
                     "description": "The servers.",
                     "properties": {
                       "customConfig": {
-                        "description": "Settings: a map, or a list of lines.",
+                        "description": "Configuration settings, as a map or a list of lines.",
                         "x-kubernetes-preserve-unknown-fields": true
                       },
                       "replicas": {
-                        "description": "How many.",
+                        "description": "The number of instances.",
                         "x-kubernetes-int-or-string": true
                       }
                     },
@@ -648,11 +730,11 @@
                     "description": "The sentinels.",
                     "properties": {
                       "customConfig": {
-                        "description": "Settings: a map, or a list of lines.",
+                        "description": "Configuration settings, as a map or a list of lines.",
                         "x-kubernetes-preserve-unknown-fields": true
                       },
                       "replicas": {
-                        "description": "How many.",
+                        "description": "The number of instances.",
                         "x-kubernetes-int-or-string": true
                       }
                     },
@@ -664,6 +746,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -672,7 +756,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -724,6 +808,7 @@
         "name": "v1beta2",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -735,17 +820,17 @@
                 "type": "object"
               },
               "spec": {
-                "description": "As for the operator of OpsTree.",
+                "description": "The desired state, with the fields of OpsTree's operator.",
                 "properties": {
                   "clusterSize": {
-                    "description": "How many servers, or how many leaders and how many followers.",
+                    "description": "The number of servers. For a cluster, the number of leaders and of followers.",
                     "x-kubernetes-int-or-string": true
                   },
                   "kubernetesConfig": {
                     "description": "Images, resources and secrets.",
                     "properties": {
                       "image": {
-                        "description": "The image.",
+                        "description": "The image. An image other than Redoubt's is replaced by the operator's.",
                         "type": "string"
                       }
                     },
@@ -763,6 +848,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -773,7 +860,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -825,6 +912,7 @@
         "name": "v1beta2",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -836,17 +924,17 @@
                 "type": "object"
               },
               "spec": {
-                "description": "As for the operator of OpsTree.",
+                "description": "The desired state, with the fields of OpsTree's operator.",
                 "properties": {
                   "clusterSize": {
-                    "description": "How many servers, or how many leaders and how many followers.",
+                    "description": "The number of servers. For a cluster, the number of leaders and of followers.",
                     "x-kubernetes-int-or-string": true
                   },
                   "kubernetesConfig": {
                     "description": "Images, resources and secrets.",
                     "properties": {
                       "image": {
-                        "description": "The image.",
+                        "description": "The image. An image other than Redoubt's is replaced by the operator's.",
                         "type": "string"
                       }
                     },
@@ -865,6 +953,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -875,7 +965,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -922,6 +1012,7 @@
         "name": "v1beta2",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -933,17 +1024,17 @@
                 "type": "object"
               },
               "spec": {
-                "description": "As for the operator of OpsTree.",
+                "description": "The desired state, with the fields of OpsTree's operator.",
                 "properties": {
                   "clusterSize": {
-                    "description": "How many servers, or how many leaders and how many followers.",
+                    "description": "The number of servers. For a cluster, the number of leaders and of followers.",
                     "x-kubernetes-int-or-string": true
                   },
                   "kubernetesConfig": {
                     "description": "Images, resources and secrets.",
                     "properties": {
                       "image": {
-                        "description": "The image.",
+                        "description": "The image. An image other than Redoubt's is replaced by the operator's.",
                         "type": "string"
                       }
                     },
@@ -962,6 +1053,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -972,7 +1065,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -1047,6 +1140,7 @@
         "name": "v1beta2",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -1058,17 +1152,17 @@
                 "type": "object"
               },
               "spec": {
-                "description": "As for the operator of OpsTree.",
+                "description": "The desired state, with the fields of OpsTree's operator.",
                 "properties": {
                   "clusterSize": {
-                    "description": "How many servers, or how many leaders and how many followers.",
+                    "description": "The number of servers. For a cluster, the number of leaders and of followers.",
                     "x-kubernetes-int-or-string": true
                   },
                   "kubernetesConfig": {
                     "description": "Images, resources and secrets.",
                     "properties": {
                       "image": {
-                        "description": "The image.",
+                        "description": "The image. An image other than Redoubt's is replaced by the operator's.",
                         "type": "string"
                       }
                     },
@@ -1087,6 +1181,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -1097,7 +1193,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -1161,6 +1257,7 @@
         "name": "v1",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -1173,10 +1270,10 @@
               },
               "spec": {
                 "default": {},
-                "description": "What the databases of the namespace run on.",
+                "description": "Volume and scheduling settings for the databases in this namespace.",
                 "properties": {
                   "nodes": {
-                    "description": "Machines.",
+                    "description": "The number of Redis Enterprise nodes. Ignored: each database has its own pods.",
                     "x-kubernetes-int-or-string": true
                   }
                 },
@@ -1184,6 +1281,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -1192,7 +1291,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -1230,6 +1329,7 @@
         "name": "v1alpha1",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -1242,10 +1342,10 @@
               },
               "spec": {
                 "default": {},
-                "description": "What the databases of the namespace run on.",
+                "description": "Volume and scheduling settings for the databases in this namespace.",
                 "properties": {
                   "nodes": {
-                    "description": "Machines.",
+                    "description": "The number of Redis Enterprise nodes. Ignored: each database has its own pods.",
                     "x-kubernetes-int-or-string": true
                   }
                 },
@@ -1253,6 +1353,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -1261,7 +1363,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]
@@ -1340,6 +1442,7 @@
         "name": "v1alpha1",
         "schema": {
           "openAPIV3Schema": {
+            "description": "A highly available group of Redoubt servers, or a part of its configuration.",
             "properties": {
               "apiVersion": {
                 "type": "string"
@@ -1352,14 +1455,14 @@
               },
               "spec": {
                 "default": {},
-                "description": "A database behind one endpoint, however many shards it has.",
+                "description": "A database with a single endpoint for all its shards.",
                 "properties": {
                   "memorySize": {
                     "description": "The memory of all shards and their replicas, such as 10GB.",
                     "type": "string"
                   },
                   "persistence": {
-                    "description": "How data are kept.",
+                    "description": "The persistence policy.",
                     "enum": [
                       "disabled",
                       "aofEverySecond",
@@ -1371,7 +1474,7 @@
                     "type": "string"
                   },
                   "shardCount": {
-                    "description": "Shards.",
+                    "description": "The number of shards.",
                     "x-kubernetes-int-or-string": true
                   },
                   "tlsMode": {
@@ -1388,6 +1491,8 @@
                 "x-kubernetes-preserve-unknown-fields": true
               },
               "status": {
+                "description": "The observed state.",
+                "properties": {},
                 "type": "object",
                 "x-kubernetes-preserve-unknown-fields": true
               }
@@ -1396,7 +1501,7 @@
             "type": "object",
             "x-kubernetes-validations": [
               {
-                "message": "the name may have 48 letters at most",
+                "message": "the name must not be longer than 48 characters",
                 "rule": "size(self.metadata.name) <= 48"
               }
             ]

@@ -4,7 +4,10 @@ image:
   # The version of this chart unless you name another.
   tag: ""
   pullPolicy: IfNotPresent
+# Also added to the pods of groups, so the secrets must exist in their namespaces too.
 imagePullSecrets: []
+# The cluster's DNS domain. By default it is detected.
+clusterDomain: ""
 
 # One works; another takes over within seconds if it dies. Groups stay available without any.
 replicas: 2
@@ -28,6 +31,6 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 
-# Nobody reaches more of the operator than its metrics.
+# A policy that exposes only the metrics, and allows the operator to reach the API server and the groups.
 networkPolicy:
   enabled: false

@@ -35,3 +35,5 @@ networkPolicy:
   enabled: false
   # Who reaches servers and sentinels, as in a NetworkPolicy; otherwise everybody.
   from: []
+  # Also covers outgoing connections, which a default-deny namespace requires.
+  egress: false

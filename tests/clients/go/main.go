@@ -25,6 +25,7 @@ const retryAfter = 50 * time.Millisecond
 func main() {
 	sentinels := flag.String("sentinels", "127.0.0.1:26379", "host:port,host:port,...")
 	cluster := flag.String("cluster", "", "nodes of a cluster, in the place of sentinels")
+	server := flag.String("server", "", "host:port that follows the primary; uses default settings")
 	name := flag.String("name", "mymaster", "name of the group")
 	user := flag.String("user", "", "whom the servers know; else default")
 	password := flag.String("password", "", "of the servers")
@@ -45,7 +46,9 @@ func main() {
 
 	ctx := context.Background()
 	var rdb redis.UniversalClient
-	if *cluster != "" {
+	if *server != "" {
+		rdb = redis.NewClient(&redis.Options{Addr: *server, Password: *password})
+	} else if *cluster != "" {
 		rdb = redis.NewClusterClient(&redis.ClusterOptions{
 			Addrs:        strings.Split(*cluster, ","),
 			Username:     *user,

@@ -21,6 +21,7 @@ const { values: given } = parseArgs({
     help: { type: 'boolean' },
     sentinels: { type: 'string', default: '127.0.0.1:26379' },
     cluster: { type: 'string' },
+    server: { type: 'string' },
     name: { type: 'string', default: 'mymaster' },
     user: { type: 'string' },
     password: { type: 'string' },
@@ -70,6 +71,11 @@ function connectToCluster() {
 
 function connect() {
   if (given.cluster !== undefined) return connectToCluster();
+  if (given.server !== undefined) {
+    const redis = new Redis({ ...address(given.server), password: given.password });
+    redis.on('error', (err) => console.error('Redis error:', err.message));
+    return redis;
+  }
   const nodes = given.sentinels.split(',').map(address);
   if (given.defaults) {
     const redis = new Redis({ sentinels: nodes, name: given.name });

@@ -29,6 +29,7 @@ def options():
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument("--sentinels", help="host:port,host:port,...")
     where.add_argument("--cluster", help="nodes of a cluster, in the same form")
+    where.add_argument("--server", help="host:port that follows the primary; uses default settings")
     parser.add_argument("--name", default="mymaster")
     parser.add_argument("--user", help="whom the servers know; else default")
     parser.add_argument("--password", help="of the servers")
@@ -73,7 +74,12 @@ class Drill:
                 "ssl_keyfile": f"{given.tls}/client.key",
             }
         login = {"username": given.user, "password": given.password}
-        self.master = self.of_cluster(login, tls) if given.cluster else self.master_for(login, tls)
+        if given.server:
+            self.master = redis.Redis(*addresses(given.server)[0], **login, **tls)
+        elif given.cluster:
+            self.master = self.of_cluster(login, tls)
+        else:
+            self.master = self.master_for(login, tls)
 
     def of_cluster(self, login, tls):
         nodes = [ClusterNode(host, port) for host, port in addresses(self.given.cluster)]

@@ -18,6 +18,7 @@ macro_rules! replication_settings {
         /// Makes a replica forward writes to its primary instead of rejecting them.
         replica_forward: Flag = Row::flag("replica-forward", false).hidden().acts(&[Gates]);
         /// With `replica-forward`, disconnects a client whose write cannot be forwarded instead of replying `READONLY`.
+        /// `MOVING` notifications then contain no address.
         replica_forward_disconnect: Flag = Row::flag("replica-forward-disconnect", false).hidden();
         /// The rank in a failover, lower first; 0 is never promoted.
         replica_priority: Number =

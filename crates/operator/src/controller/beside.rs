@@ -27,7 +27,7 @@ impl Operator {
             }
         }
         let maps: Api<ConfigMap> = Api::namespaced(self.hands.client.clone(), &namespace);
-        for name in kinds::config_maps(object) {
+        for name in kinds::config_maps(object, &beside.objects) {
             if let Some(map) = maps.get_opt(&name).await? {
                 beside.config_maps.insert(name, map.data.unwrap_or_default());
             }

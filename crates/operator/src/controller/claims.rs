@@ -3,12 +3,12 @@
 //! Kubernetes deletes what belongs to an object together with it. Other operators let claims belong to the manifest; stateful
 //! sets tie them to themselves or to a pod, if their policy says so.
 
-use super::{Failure, Operator};
+use super::{Failure, Operator, list};
 use crate::group::{Group, Owner};
-use crate::kinds::Kind;
+use crate::kinds::{self, Kind};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{DynamicObject, ListParams};
+use kube::api::DynamicObject;
 use kube::{Api, ResourceExt};
 
 /// Finalizers of `OpsTree`'s operator. Its end leaves them on the objects that it served, which then stay for ever.
@@ -39,7 +39,7 @@ impl Operator {
         }
         let beside = self.beside(kind, object).await?;
         // Of a manifest that cannot be read the claims stay.
-        let group = self.group(object, &beside).unwrap_or_else(|_| {
+        let group = kinds::read(object, &beside).unwrap_or_else(|_| {
             let (kind, name) = (kind.name.to_owned(), object.name_any());
             Group { owner: Owner { kind, name, ..Owner::default() }, ..Group::default() }
         });
@@ -48,10 +48,10 @@ impl Operator {
             Api::namespaced(self.hands.client.clone(), &namespace);
         let is_tie =
             |owner: &OwnerReference| !group.deletes_claims && is_named(&group.owner, owner);
-        for claim in api.list(&ListParams::default()).await? {
-            if claim.owner_references().iter().any(is_tie) {
-                self.hands.free_claim(&namespace, &claim.name_any(), is_tie).await?;
-            }
+        for claim in
+            list::filtered(&api, |claim| claim.owner_references().iter().any(is_tie)).await?
+        {
+            self.hands.free_claim(&namespace, &claim.name_any(), is_tie).await?;
         }
         self.hands.keep_finalizers(object, &kind.resource(), &others).await?;
         self.tell_release(kind, object, &theirs).await;

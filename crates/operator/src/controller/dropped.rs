@@ -3,8 +3,8 @@
 //! It does so when all pods are as the manifest wants them: until then some still mount what others do without. Claims are not
 //! looked at here.
 
-use super::{Failure, Operator};
-use crate::group::Group;
+use super::{Failure, Operator, list};
+use crate::group::{Group, Users};
 use crate::kinds::Kind;
 use crate::objects;
 use k8s_openapi::api::core::v1::Pod;
@@ -77,9 +77,9 @@ impl Operator {
     /// Whether any pod of the namespace reads that secret: clients do.
     async fn is_mounted(&self, namespace: &str, secret: &str) -> Result<bool, Failure> {
         let api: Api<Pod> = Api::namespaced(self.hands.client.clone(), namespace);
-        let pods = api.list(&ListParams::default()).await?;
-        let specs = pods.items.iter().filter_map(|pod| serde_json::to_value(&pod.spec).ok());
-        Ok(specs.into_iter().any(|spec| says(&spec, secret)))
+        let mounts =
+            |pod: &Pod| serde_json::to_value(&pod.spec).is_ok_and(|spec| says(&spec, secret));
+        Ok(!list::filtered(&api, mounts).await?.is_empty())
     }
 }
 
@@ -90,7 +90,9 @@ fn needed(group: &Group) -> Names {
         let kind = object.types.as_ref().map_or("", |types| types.kind.as_str());
         (kind.to_owned(), object.name_any())
     });
-    let secrets = [&group.password, &group.users];
+    let users = if let Some(Users::Secret(users)) = &group.users { Some(users) } else { None };
+    let internal = group.internal_secret();
+    let secrets = [group.password.as_ref(), users, Some(&internal)];
     let secrets = secrets.into_iter().flatten().map(|key| &key.secret);
     let secrets = secrets.chain(group.tls.as_ref().map(|tls| &tls.secret));
     named.chain(secrets.map(|name| ("Secret".to_owned(), name.clone()))).collect()

@@ -6,8 +6,9 @@
 
 use super::hands::MANAGER;
 use super::look::spot;
+use super::ownership::MANAGED_BY;
 use super::servers::Servers;
-use super::{Failure, Operator, pods};
+use super::{Failure, Operator, list, pods};
 use crate::group::{Group, Member};
 use crate::kinds::{self, Beside};
 use crate::objects;
@@ -16,13 +17,9 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
-
-/// The label that says who makes an object.
-const MADE_BY: &str = "app.kubernetes.io/managed-by";
 
 /// What stands in the way of a group, in the words of `kubectl`: `statefulset/rfr-shop`.
 #[derive(Debug, Default)]
@@ -49,20 +46,29 @@ pub async fn look(
     let mut manifests = vec![group.owner.uid.clone()];
     manifests.extend(kinds::of_group(group, beside).filter_map(ResourceExt::uid));
     let members = group.members();
-    let everybody: Vec<Pod> = all(operator, group).await?;
-    let mut pods = everybody.clone();
-    pods.retain(|pod| members.iter().any(|member| pod.name_any() == member.name));
+    let is_member = |pod: &Pod| members.iter().any(|member| pod.name_any() == member.name);
+    let pods = all(operator, group, is_member).await?;
     if has_begun && pods.is_empty() {
         // What is left besides has not kept the group from serving.
         return Ok(None);
     }
-    let sets: Vec<StatefulSet> = all(operator, group).await?;
-    let deployments: Vec<Deployment> = all(operator, group).await?;
-    let budgets: Vec<PodDisruptionBudget> = all(operator, group).await?;
+    // The names of these objects contain that of the manifest.
+    let is_related =
+        |set: &StatefulSet| is_made(set, &manifests) || set.name_any().contains(&group.owner.name);
+    let sets = all(operator, group, is_related).await?;
+    let budgets =
+        all(operator, group, |budget: &PodDisruptionBudget| is_made(budget, &manifests)).await?;
+    // Only spotahome's operator creates a Deployment, for the sentinels.
+    let api: Api<Deployment> =
+        Api::namespaced(operator.hands.client.clone(), &group.owner.namespace);
+    let deployments = Vec::from_iter(api.get_opt(&group.sentinel_service).await?);
     let left = left(&manifests, &members, &pods, &sets, &deployments, &budgets);
     let Some(request) = request(group, &left) else {
-        let services: Vec<Service> = all(operator, group).await?;
-        let request = taken(group, &services, &everybody);
+        let names = objects::service_names(group);
+        let services =
+            all(operator, group, |service: &Service| names.contains(&service.name_any())).await?;
+        let is_routed = |pod: &Pod| taken(group, &services, std::slice::from_ref(pod)).is_some();
+        let request = taken(group, &services, &all(operator, group, is_routed).await?);
         return Ok(request.map(|request| Former {
             request,
             is_foreign: true,
@@ -77,18 +83,22 @@ pub async fn look(
         policy == Some("Delete") && is_made(*set, &manifests)
     };
     let takes_claims = sets.iter().filter(takes).map(ResourceExt::name_any).collect();
-    let primary = if is_foreign { None } else { primary(servers, &pods).await };
+    let primary = if is_foreign { None } else { primary(servers, &pods, group).await };
     Ok(Some(Former { primary, takes_claims, request, is_foreign }))
 }
 
-async fn all<K>(operator: &Operator, group: &Group) -> Result<Vec<K>, Failure>
+async fn all<K>(
+    operator: &Operator,
+    group: &Group,
+    keep: impl Fn(&K) -> bool,
+) -> Result<Vec<K>, Failure>
 where
     K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
     K::DynamicType: Default,
 {
     let api: Api<K> = Api::namespaced(operator.hands.client.clone(), &group.owner.namespace);
-    match api.list(&ListParams::default()).await {
-        Ok(found) => Ok(found.items),
+    match list::filtered(&api, keep).await {
+        Ok(found) => Ok(found),
         // Its rights are those of another version. Pods tell enough not to harm them.
         Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(Vec::new()),
         Err(error) => Err(error.into()),
@@ -97,7 +107,7 @@ where
 
 /// Whether somebody else made it for one of these objects.
 fn is_made(object: &impl ResourceExt, manifests: &[String]) -> bool {
-    let maker = object.labels().get(MADE_BY);
+    let maker = object.labels().get(MANAGED_BY);
     let is_ours = maker.is_some_and(|maker| maker == MANAGER);
     !is_ours && object.owner_references().iter().any(|owner| manifests.contains(&owner.uid))
 }
@@ -172,7 +182,7 @@ fn taken(group: &Group, services: &[Service], pods: &[Pod]) -> Option<String> {
     let names = objects::service_names(group);
     let mut theirs = services.iter().filter(|service| {
         names.contains(&service.name_any())
-            && service.labels().get(MADE_BY).is_none_or(|maker| maker != MANAGER)
+            && service.labels().get(MANAGED_BY).is_none_or(|maker| maker != MANAGER)
     });
     theirs.find_map(|service| {
         let selector = service.spec.as_ref()?.selector.as_ref()?;
@@ -192,8 +202,8 @@ fn taken(group: &Group, services: &[Service], pods: &[Pod]) -> Option<String> {
 }
 
 /// The one with most replicas, of several that say they lead; then the one that has written most.
-async fn primary(servers: &Servers, pods: &[Pod]) -> Option<String> {
-    let spots: Vec<_> = pods.iter().map(|pod| (pod.name_any(), spot(pod))).collect();
+async fn primary(servers: &Servers, pods: &[Pod], group: &Group) -> Option<String> {
+    let spots: Vec<_> = pods.iter().map(|pod| (pod.name_any(), spot(pod, group))).collect();
     let servers = servers.clone();
     let asked = tokio::task::spawn_blocking(move || {
         let reached = spots.into_iter().filter(|(_, spot)| !spot.address.is_empty());
@@ -263,7 +273,7 @@ mod tests {
         let theirs = || service(json!({ "redis.io/bdb-1": "1" }), json!({}));
         let told = taken(&group, &[theirs()], &[pod(true)]).unwrap();
         assert!(told.contains(&format!("service/{name} ")) && told.contains("pod/rec-0"), "{told}");
-        let ours = service(json!({ "app": "rec" }), json!({ MADE_BY: MANAGER }));
+        let ours = service(json!({ "app": "rec" }), json!({ MANAGED_BY: MANAGER }));
         for (service, pod) in [
             (theirs(), pod(false)),
             (service(json!({ "redis.io/bdb-1": "2" }), json!({})), pod(true)),

@@ -60,15 +60,20 @@ impl Hands {
     /// # Errors
     /// This operator does not lead, or the API server refuses.
     pub async fn apply(&self, object: &DynamicObject) -> Result<(), Failure> {
+        let (api, how) = (self.api_of(object)?, PatchParams::apply(MANAGER).force());
+        self.change(api.patch(&object.name_any(), &how, &Patch::Apply(object))).await.map(drop)
+    }
+
+    /// The API for the kind and namespace of an object.
+    ///
+    /// # Errors
+    /// Returns an error if the object has no valid API version.
+    pub fn api_of(&self, object: &DynamicObject) -> Result<Api<DynamicObject>, Failure> {
         let types = object.types.clone().unwrap_or_default();
         let kind = GroupVersionKind::try_from(&types)
             .map_err(|error: ParseGroupVersionError| Failure::Manifest(error.to_string()))?;
         let namespace = object.namespace().unwrap_or_default();
-        let resource = ApiResource::from_gvk(&kind);
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &namespace, &resource);
-        let how = PatchParams::apply(MANAGER).force();
-        self.change(api.patch(&object.name_any(), &how, &Patch::Apply(object))).await.map(drop)
+        Ok(Api::namespaced_with(self.client.clone(), &namespace, &ApiResource::from_gvk(&kind)))
     }
 
     /// Makes a pod; one that is there already stays as it is.

@@ -1,7 +1,6 @@
 //! What a group's manifest comes to, in the planner's words.
 
-use crate::group::{Group, Member, Shape};
-use crate::kinds::sizes;
+use crate::group::{Group, Member, Shape, sizes};
 use crate::objects;
 use crate::plan::{Templates, Wanted};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};

@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 
 const MEMORY: &str = "memory.json";
 const MANIFEST: &str = "manifest.json";
+const DOMAIN: &str = "domain";
 
 /// What is written down, as it was read.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Kept {
     /// For the planner.
     pub memory: Memory,
@@ -25,11 +26,20 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Reads it.
+    /// The cluster domain with which the group was created; `None` for format version 2.
+    pub fn domain(&self) -> Option<String> {
+        self.map.data.as_ref()?.get(DOMAIN).cloned()
+    }
+
+    /// Reads it. A new group gets `domain`.
     ///
     /// # Errors
     /// It cannot be read, or is not ours.
-    pub async fn read(hands: &Hands, owner: &Owner) -> Result<Kept, Failure> {
+    pub async fn read(
+        hands: &Hands,
+        owner: &Owner,
+        domain: Option<&String>,
+    ) -> Result<Kept, Failure> {
         let api: Api<ConfigMap> = Api::namespaced(hands.client.clone(), &owner.namespace);
         let name = format!("{}-{}-memory", owner.kind.to_lowercase(), owner.name);
         let found = api.get_opt(&name).await?;
@@ -41,8 +51,11 @@ impl Kept {
         if found.as_ref().is_some_and(|map| !is_ours(map)) {
             return Err(Failure::Server(format!("{name} of an earlier group is still there")));
         }
-        let map = found
-            .unwrap_or_else(|| ConfigMap { metadata: new(owner, name), ..ConfigMap::default() });
+        let map = found.unwrap_or_else(|| ConfigMap {
+            metadata: new(owner, name),
+            data: domain.map(|domain| [(DOMAIN.to_owned(), domain.clone())].into()),
+            ..ConfigMap::default()
+        });
         let text = |key| map.data.as_ref().and_then(|data| data.get(key));
         let broken = |error| Failure::Manifest(format!("{MEMORY} cannot be read: {error}"));
         let memory =

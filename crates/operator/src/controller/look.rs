@@ -1,14 +1,14 @@
 //! Looks at everything that belongs to a group: in Kubernetes, at its agents and at its servers.
 
 use super::servers::{Servers, Spot};
-use super::{Failure, Operator, agents, claims, intent, pods, wishes};
+use super::{Failure, Operator, agents, claims, intent, list, pods, wishes};
 use crate::facts::BackupReport;
-use crate::group::{Group, Labels, Member};
+use crate::group::{Group, Labels, Member, ROLE_LABEL};
 use crate::objects;
 use crate::plan::{Claim, Memory, Pod as Seen, Restorer, Restoring, Stage, View};
 use futures_util::future::join_all;
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
-use kube::api::{DynamicObject, ListParams};
+use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolumeClaim, Pod};
+use kube::api::{DynamicObject, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,6 +32,8 @@ pub struct Pods {
     pub spots: BTreeMap<String, Spot>,
     /// Their [`MOUNTED`].
     pub mounted: BTreeMap<String, String>,
+    /// Some were created by a release without the internal user.
+    pub some_lack_internal_user: bool,
 }
 
 /// Finds a group's pods, and asks each how it fares.
@@ -49,7 +51,7 @@ pub async fn pods(
     let found = api.list(&selected(&group.selector())).await?;
     let ours = found.items.into_iter().filter(|pod| is_of(pod, group));
     let asked = ours.map(|pod| async {
-        let spot = spot(&pod);
+        let spot = spot(&pod, group);
         let report = agents::report(&spot.address);
         let view = async { if group.is_sharded() { view(servers, &spot).await } else { None } };
         let (report, view) = tokio::join!(report, view);
@@ -61,7 +63,16 @@ pub async fn pods(
         let is_fenced = fenced.contains(&name);
         let made = pod.creation_timestamp().map(|time| time.0);
         let is_old = restarted_at.is_some_and(|time| made.is_some_and(|made| made < time));
-        let seen = Seen { is_old, report, view, ..self::pod(operator, &pod, is_fenced).await };
+        let lacks_primary_label =
+            pod.labels().get(ROLE_LABEL) != group.primary_labels().get(ROLE_LABEL);
+        pods.some_lack_internal_user |= !objects::has_internal_user(&pod);
+        let seen = Seen {
+            is_old,
+            lacks_primary_label,
+            report,
+            view,
+            ..self::pod(operator, &pod, is_fenced).await
+        };
         pods.seen.insert(name.clone(), seen);
         let mounted = pod.annotations().get(MOUNTED).cloned().unwrap_or_default();
         pods.mounted.insert(name.clone(), mounted);
@@ -87,7 +98,7 @@ pub async fn backups(operator: &Operator, group: &Group) -> Result<Option<Backup
     let api: Api<Pod> = Api::namespaced(operator.hands.client.clone(), &group.owner.namespace);
     let found = api.list(&selected(&objects::keeper_labels(group))).await?;
     for pod in &found.items {
-        if let Some(report) = agents::report(&spot(pod).address).await {
+        if let Some(report) = agents::report(&spot(pod, group).address).await {
             return Ok(Some(report));
         }
     }
@@ -117,10 +128,10 @@ fn is_of(pod: &Pod, group: &Group) -> bool {
 }
 
 /// Where a pod is.
-pub fn spot(pod: &Pod) -> Spot {
+pub fn spot(pod: &Pod, group: &Group) -> Spot {
     let address = pod.status.as_ref().and_then(|status| status.pod_ip.clone()).unwrap_or_default();
     let domain = pod.spec.as_ref().and_then(|spec| spec.subdomain.clone()).unwrap_or_default();
-    let host = format!("{}.{domain}.{}.svc", pod.name_any(), pod.namespace().unwrap_or_default());
+    let host = format!("{}.{}", pod.name_any(), group.service_host(&domain));
     Spot { address, host }
 }
 
@@ -191,21 +202,58 @@ pub async fn claims(
 ) -> Result<BTreeMap<String, Claim>, Failure> {
     let api: Api<PersistentVolumeClaim> =
         Api::namespaced(operator.hands.client.clone(), &group.owner.namespace);
-    let found = api.list(&ListParams::default()).await?;
     let members: Vec<Member> = group.members().into_iter().chain(memory.crew.clone()).collect();
-    let claims = found.items.iter().filter_map(|claim| {
+    let wanted = group.claim.as_ref().and_then(intent::bytes).unwrap_or(0);
+    let mut all = BTreeMap::new();
+    for claim in list::filtered(&api, |claim| server(&claim.name_any(), &members).is_some()).await?
+    {
         let name = claim.name_any();
-        let server = server(&name, &members)?;
-        let conditions =
-            claim.status.iter().filter_map(|status| status.conditions.as_ref()).flatten();
-        let needs_restart = conditions
-            .into_iter()
-            .any(|one| one.type_ == "FileSystemResizePending" && one.status == "True");
+        let (Some(server), Some(bytes)) = (server(&name, &members), intent::bytes(&claim)) else {
+            continue;
+        };
+        let conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let mut conditions = conditions.filter(|condition| condition.status == "True");
+        let needs_restart = conditions.clone().any(|one| one.type_ == "FileSystemResizePending");
+        let growth_error = if bytes < wanted && members.iter().any(|member| member.name == server) {
+            rejection_of_growth(&api, &name, wanted).await
+        } else {
+            conditions
+                .find(|one| one.type_.ends_with("ResizeError"))
+                .and_then(|one| one.message.clone())
+        };
         let turn = claim.annotations().get(TURN).and_then(|turn| turn.parse().ok());
         let is_tied = claim.owner_references().iter().any(|owner| claims::is_tie(group, owner));
-        Some((name, Claim { bytes: intent::bytes(claim)?, server, turn, needs_restart, is_tied }))
-    });
-    Ok(claims.collect())
+        all.insert(name, Claim { bytes, server, turn, needs_restart, is_tied, growth_error });
+    }
+    Ok(all)
+}
+
+/// Why the API server would reject a larger size for a claim, found by a dry run.
+async fn rejection_of_growth(
+    api: &Api<PersistentVolumeClaim>,
+    name: &str,
+    bytes: u64,
+) -> Option<String> {
+    let requests = serde_json::json!({ "storage": bytes.to_string() });
+    let patch =
+        Patch::Merge(serde_json::json!({ "spec": { "resources": { "requests": requests } } }));
+    let failure =
+        Failure::from(api.patch(name, &PatchParams::default().dry_run(), &patch).await.err()?);
+    failure.reason().map(|_| failure.to_string())
+}
+
+/// Whether the platform assigns the user IDs of a namespace.
+///
+/// # Errors
+/// Returns the error of the API server.
+pub async fn assigns_ids(operator: &Operator, namespace: &str) -> Result<bool, Failure> {
+    let api: Api<Namespace> = Api::all(operator.hands.client.clone());
+    match api.get_metadata(namespace).await {
+        Ok(found) => Ok(found.annotations().contains_key("openshift.io/sa.scc.uid-range")),
+        // The operator's role is from an earlier chart, or limited to one namespace.
+        Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Whose claim it is: that of a member, or of another one that would only have another number.

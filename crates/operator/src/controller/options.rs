@@ -25,6 +25,9 @@ Keeps groups of Redoubt as their manifests want them. Several may run; one of th
   --once                 take one step for each group, and end
   --metrics ADDRESS      answer /metrics and /healthz there; 0.0.0.0:8080 by default, - is nowhere
   --image IMAGE          what pods are made from unless their manifest names an image of ours; REDOUBT_IMAGE says the same
+  --image-pull-secret NAME
+                         a pull secret for that image in each group's namespace; can be repeated
+  --cluster-domain NAME  the DNS domain for the host names of new groups; by default from /etc/resolv.conf
   --node-lost-after SEC  give up the pod of a node that is silent for so long, if others do its work; 300 by default
   --end-after CHANGES    end behind so many changes, as if killed: for tests
 ";
@@ -37,6 +40,8 @@ struct Options {
     node_lost_after: Duration,
     end_after: Option<u64>,
     image: Option<String>,
+    pull_secrets: Vec<String>,
+    domain: Option<String>,
     is_help: bool,
 }
 
@@ -48,6 +53,8 @@ fn parse(mut words: Parser) -> Result<Options, lexopt::Error> {
         node_lost_after: Duration::from_mins(5),
         end_after: None,
         image: env::var("REDOUBT_IMAGE").ok(),
+        pull_secrets: Vec::new(),
+        domain: None,
         is_help: false,
     };
     while let Some(word) = words.next()? {
@@ -61,6 +68,8 @@ fn parse(mut words: Parser) -> Result<Options, lexopt::Error> {
                 options.metrics = if value == "-" { None } else { Some(value.parse()?) };
             }
             Arg::Long("image") => options.image = Some(words.value()?.string()?),
+            Arg::Long("image-pull-secret") => options.pull_secrets.push(words.value()?.string()?),
+            Arg::Long("cluster-domain") => options.domain = Some(words.value()?.string()?),
             Arg::Long("node-lost-after") => {
                 options.node_lost_after = Duration::from_secs(words.value()?.parse()?);
             }
@@ -107,9 +116,14 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let mut operator = Operator::new(client.clone(), &me, options.namespace);
     operator.patience.node = options.node_lost_after;
     operator.hands.end_after = options.end_after;
-    operator.image = options.image.filter(|image| !image.is_empty());
+    let environment = &mut operator.environment;
+    environment.image =
+        options.image.filter(|image| !image.is_empty()).unwrap_or(environment.image.clone());
+    environment.pull_secrets = options.pull_secrets;
+    let resolver = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+    environment.domain =
+        options.domain.or_else(|| cluster_domain(&resolver)).or(environment.domain.take());
     let operator = Arc::new(operator);
-    operator.rivals.look(&client, operator.namespace.as_deref()).await;
 
     if let Some(address) = options.metrics {
         Arc::clone(&operator.numbers).serve(address, Arc::clone(&operator.leader))?;
@@ -121,12 +135,22 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         () = campaign => {}
         () = work(&operator, options.is_once) => {}
-        () = operator.look_for_rivals() => {}
+        () = operator.rivals.watch(client.clone(), operator.namespace.as_deref()) => {}
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
     operator.leader.resign(client, &home).await;
     Ok(())
+}
+
+/// The cluster domain in the search list of a pod's `resolv.conf`, which contains `svc.DOMAIN`.
+fn cluster_domain(resolver: &str) -> Option<String> {
+    let search = resolver.lines().find_map(|line| line.strip_prefix("search"))?;
+    let domain = search
+        .split_whitespace()
+        .filter_map(|entry| entry.strip_prefix("svc."))
+        .min_by_key(|name| name.len())?;
+    Some(domain.trim_end_matches('.').to_owned())
 }
 
 async fn work(operator: &Arc<Operator>, is_once: bool) {
@@ -143,6 +167,17 @@ async fn work(operator: &Arc<Operator>, is_once: bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cluster_domain_comes_from_the_search_list() {
+        for namespace in ["shop", "svc"] {
+            let text = format!(
+                "nameserver 10.0.0.1\nsearch {namespace}.svc.k8s.example svc.k8s.example k8s.example\n"
+            );
+            assert_eq!(cluster_domain(&text).as_deref(), Some("k8s.example"));
+        }
+        assert_eq!(cluster_domain("search example.com\n"), None);
+    }
 
     #[test]
     fn options_are_words_with_values() {

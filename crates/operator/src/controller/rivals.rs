@@ -1,54 +1,85 @@
 //! Other operators that serve the same manifests. Two that do would fight over one group, and its data: whoever came first
 //! keeps it.
 
+use super::list::PAGE_SIZE;
+use futures_util::StreamExt;
 use k8s_openapi::api::apps::v1::Deployment;
-use kube::api::ListParams;
+use kube::runtime::WatchStreamExt;
+use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, ResourceExt};
 use std::collections::BTreeMap;
-use tokio::sync::RwLock;
+use std::pin::pin;
+use tokio::sync::watch;
 
 const FAILOVER: &str = "databases.spotahome.com";
 const OPSTREE: &str = "redis.redis.opstreelabs.in";
 const ENTERPRISE: &str = "app.redislabs.com";
 
-/// By API group: the Deployment that serves it.
+/// The API groups that each rival's Deployment serves, by its namespace and name.
+type Found = BTreeMap<String, Vec<&'static str>>;
+
+/// The other operators; `None` until all Deployments have been listed.
 #[derive(Debug, Default)]
-pub struct Rivals(RwLock<BTreeMap<&'static str, String>>);
+pub struct Rivals(watch::Sender<Option<Found>>);
 
 impl Rivals {
-    /// Looks for them, in one namespace or in all that this operator may see.
-    pub async fn look(&self, client: &Client, namespace: Option<&str>) {
+    /// Watches the Deployments of one namespace, or of all, forever. Only rivals are retained.
+    pub async fn watch(&self, client: Client, namespace: Option<&str>) {
         let api: Api<Deployment> = match namespace {
-            Some(namespace) => Api::namespaced(client.clone(), namespace),
-            None => Api::all(client.clone()),
+            Some(namespace) => Api::namespaced(client, namespace),
+            None => Api::all(client),
         };
-        match api.list(&ListParams::default()).await {
-            Ok(found) => *self.0.write().await = served(&found.items),
-            Err(error) => tracing::warn!("cannot look for other operators: {error}"),
+        let config = watcher::Config::default().page_size(PAGE_SIZE);
+        let mut events = pin!(watcher::watcher(api, config).default_backoff());
+        let (mut found, mut is_complete) = (Found::new(), false);
+        while let Some(event) = events.next().await {
+            match event {
+                Ok(Event::Init) => (found, is_complete) = (Found::new(), false),
+                Ok(Event::InitDone) => is_complete = true,
+                Ok(Event::InitApply(one) | Event::Apply(one)) => match served(&one) {
+                    groups if groups.is_empty() => drop(found.remove(&name(&one))),
+                    groups => drop(found.insert(name(&one), groups)),
+                },
+                Ok(Event::Delete(one)) => drop(found.remove(&name(&one))),
+                Err(error) => {
+                    tracing::warn!("cannot watch Deployments for other operators: {error}");
+                    is_complete |= matches!(&error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.is_forbidden());
+                }
+            }
+            if is_complete {
+                self.0.send_replace(Some(found.clone()));
+            }
         }
     }
 
-    /// Who else serves the kinds of that group.
+    /// The Deployment of another operator that serves the kinds of an API group.
     pub async fn of(&self, group: &str) -> Option<String> {
-        self.0.read().await.get(group).cloned()
+        if ![FAILOVER, OPSTREE, ENTERPRISE].contains(&group) {
+            return None;
+        }
+        let mut receiver = self.0.subscribe();
+        let found = receiver.wait_for(Option::is_some).await.ok()?;
+        found
+            .iter()
+            .flatten()
+            .find(|(_, groups)| groups.contains(&group))
+            .map(|(name, _)| name.clone())
     }
 }
 
-fn served(deployments: &[Deployment]) -> BTreeMap<&'static str, String> {
-    let mut served = BTreeMap::new();
-    for deployment in deployments {
-        let Some(spec) = deployment.spec.as_ref().filter(|spec| spec.replicas != Some(0)) else {
-            continue;
-        };
-        let containers = spec.template.spec.iter().flat_map(|pod| &pod.containers);
-        for group in containers.filter_map(|container| container.image.as_deref()).flat_map(groups)
-        {
-            let name =
-                format!("{}/{}", deployment.namespace().unwrap_or_default(), deployment.name_any());
-            served.insert(*group, name);
-        }
-    }
-    served
+fn name(deployment: &Deployment) -> String {
+    format!("{}/{}", deployment.namespace().unwrap_or_default(), deployment.name_any())
+}
+
+/// The API groups that a Deployment serves.
+fn served(deployment: &Deployment) -> Vec<&'static str> {
+    let spec = deployment.spec.iter().filter(|spec| spec.replicas != Some(0));
+    let containers = spec.flat_map(|spec| &spec.template.spec).flat_map(|pod| &pod.containers);
+    containers
+        .filter_map(|container| container.image.as_deref())
+        .flat_map(groups)
+        .copied()
+        .collect()
 }
 
 /// The API groups that an image serves. A copy in a private registry may not tell whose it is.
@@ -102,10 +133,7 @@ mod tests {
             }))
             .unwrap()
         };
-        assert_eq!(
-            served(&[deployment(1)]),
-            BTreeMap::from([(OPSTREE, "ot/redis-operator".to_owned())])
-        );
-        assert!(served(&[deployment(0)]).is_empty());
+        assert_eq!(served(&deployment(1)), [OPSTREE]);
+        assert!(served(&deployment(0)).is_empty());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::servers::Servers;
 use super::{Failure, Hands};
-use crate::group::{Group, Tls};
+use crate::group::{Group, SecretKey, Tls};
 use crate::objects;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -44,7 +44,9 @@ pub async fn servers(
         }
         None => None,
     };
-    Ok(Servers { port: group.port, passwords, connector })
+    let SecretKey { secret, key, .. } = group.internal_secret();
+    let internal_password = text(&data(&api, &secret).await?, &secret, &key)?;
+    Ok(Servers { port: group.port, internal_password, passwords, connector })
 }
 
 /// Makes those that nobody has written and the group needs.
@@ -56,7 +58,7 @@ async fn make(hands: &Hands, api: &Api<Secret>, group: &Group) -> Result<(), Fai
         .map(|password| &password.secret);
     let tls = group.tls.as_ref().filter(|tls| tls.is_made).map(|tls| &tls.secret);
     let mut is_complete = true;
-    for name in password.into_iter().chain(tls) {
+    for name in password.into_iter().chain(tls).chain([&group.internal_secret().secret]) {
         is_complete &= api.get_metadata_opt(name).await?.is_some();
     }
     if is_complete {

@@ -1,6 +1,7 @@
 //! What servers are asked and told in their own protocol: nodes of a cluster, and primaries that have to hand over.
 
 use super::Failure;
+use crate::facts::INTERNAL_USER;
 use crate::plan::{Order, View};
 use base::HostPort;
 use std::time::Duration;
@@ -26,6 +27,8 @@ pub struct Spot {
 pub struct Servers {
     /// Their port.
     pub port: u16,
+    /// The password of the internal user. Servers of other operators and earlier releases do not have that user.
+    pub internal_password: String,
     /// The passwords of the default user: the one that there is to be, and the one that servers may still have.
     pub passwords: Vec<String>,
     /// If connections are encrypted.
@@ -37,6 +40,10 @@ impl Servers {
         let address = Address::Tcp(HostPort::new(to.address.clone(), self.port));
         let tls = self.connector.as_ref().map(|connector| (connector, Some(to.host.as_str())));
         let mut client = Client::connect_over(&address, ANSWER, tls)?;
+        match client.log_in(Some(INTERNAL_USER), &self.internal_password) {
+            Err(ClientError::Refused(_)) => {}
+            other => return other.map(|()| client),
+        }
         let mut answer = Ok(());
         for password in &self.passwords {
             answer = client.log_in(None, password);

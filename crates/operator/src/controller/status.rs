@@ -1,7 +1,9 @@
 //! How a group fares, in the status of the object that asks for it: ours, and what users of the other operators read there.
 
+use super::Failure;
 use crate::facts::{BackupReport, Role};
 use crate::group::Group;
+use crate::kinds::api::Status;
 use crate::plan::{Condition, Pod, Seen, Stage, Step, Wanted, conditions};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
@@ -10,17 +12,29 @@ use serde_json::{Value, json};
 /// Backups that lack more than that are told.
 const LATE_S: i64 = 300;
 
-/// The status of a group whose next step is `step`. `former` is what it says now.
+/// What happened in a round.
+pub(super) struct Outcome<'a> {
+    /// The step that was taken or attempted.
+    pub step: &'a Step,
+    /// Why a shared object, such as a Service, could not be applied.
+    pub obstacle: Option<&'a Failure>,
+    /// Why the API server rejected the step.
+    pub rejection: Option<&'a Failure>,
+}
+
+/// The status of a group. `former` is its current status.
 pub(super) fn of(
     group: &Group,
     wanted: &Wanted,
     seen: &Seen,
-    step: &Step,
+    outcome: &Outcome<'_>,
     backups: Option<&BackupReport>,
     former: &Value,
 ) -> Value {
-    let mut holding = conditions(wanted, seen, step);
-    holding.push(unserved(group));
+    let mut holding = conditions(wanted, seen, outcome.step);
+    add_failures(&mut holding, outcome);
+    holding.push(listing("UnservedFields", "NotServed", &group.unserved));
+    holding.push(listing("ImageReplaced", "NotRedoubt", &group.replaced_images));
     holding.extend(backups.map(|report| backed_up(report, Timestamp::now().as_second())));
     let last_backup = backups.map(|report| &report.backup).filter(|name| !name.is_empty());
     let servers: Vec<(&String, &Pod)> =
@@ -37,26 +51,25 @@ pub(super) fn of(
     let replicas = || reports().filter(|report| report.role == Role::Replica);
     let primary = primaries.join(",");
     let has_moved = former["primary"].as_str().is_some_and(|old| !old.is_empty() && old != primary);
-    let failover = if has_moved && !primary.is_empty() {
-        json!(now())
-    } else {
-        former["lastFailover"].clone()
-    };
+    let known = |field: &str| former[field].as_str().map(str::to_owned);
     let selector: Vec<String> =
         group.selector().iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let mut status = json!({
-        "conditions": told(&holding, &former["conditions"]),
-        "ready": format!("{}/{}", ready(true) + ready(false), wanted.members.iter().filter(|member| !member.is_witness).count()),
-        "primary": primary,
-        "inSync": replicas().filter(|report| report.is_in_sync).count(),
-        "lag": replicas().map(|report| report.lag).max().unwrap_or(0),
-        "lastFailover": failover,
+    let count = wanted.members.iter().filter(|member| !member.is_witness).count();
+    let mut versions = reports().map(|report| report.version.clone());
+    let mut status = json!(Status {
+        conditions: told(&holding, &former["conditions"]),
+        ready: format!("{}/{count}", ready(true) + ready(false)),
+        last_failover: (has_moved && !primary.is_empty())
+            .then(now)
+            .or_else(|| known("lastFailover")),
+        primary,
+        in_sync: replicas().filter(|report| report.is_in_sync).count(),
+        lag: replicas().map(|report| report.lag).max().unwrap_or(0),
         // Its pod may be away for a moment.
-        "lastBackup": last_backup.map_or_else(|| former["lastBackup"].clone(), |name| json!(name)),
-        "version": reports().map(|report| report.version.as_str()).find(|version| !version.is_empty()).unwrap_or_default(),
-        // What `kubectl scale` asks for.
-        "servers": servers.len() / usize::from(wanted.shards.unwrap_or(1).max(1)),
-        "selector": selector.join(","),
+        last_backup: last_backup.cloned().or_else(|| known("lastBackup")),
+        version: versions.find(|version| !version.is_empty()).unwrap_or_default(),
+        servers: servers.len() / usize::from(wanted.shards.unwrap_or(1).max(1)),
+        selector: selector.join(","),
     });
     let is_ready = holding.iter().any(|condition| condition.kind == "Ready" && condition.holds);
     let theirs =
@@ -92,7 +105,7 @@ fn theirs(
         "RedisReplication" => json!({
             "masterNode": primary.unwrap_or_default(),
             "connectionInfo": {
-                "host": format!("{}-master.{}.svc", owner.name, owner.namespace),
+                "host": group.service_host(&format!("{}-master", owner.name)),
                 "port": group.port,
                 "masterName": group.sentinel_name,
             },
@@ -101,17 +114,35 @@ fn theirs(
             "status": if is_ready { "active" } else { "pending" },
             "specStatus": "Valid",
             "shardStatuses": { "active": ready[0] + ready[1] },
-            "internalEndpoints": [{ "host": format!("{}.{}.svc", owner.name, owner.namespace), "port": group.port }],
+            "internalEndpoints": [{ "host": group.service_host(&owner.name), "port": group.port }],
         }),
         _ => json!({}),
     }
 }
 
-/// The status of an object that cannot be served.
-pub(super) fn refusal(message: &str, object: &DynamicObject) -> Value {
-    let condition =
-        Condition { kind: "Ready", holds: false, reason: "NotServed", message: message.to_owned() };
+/// The status of an object whose round failed before the group was inspected.
+pub(super) fn refusal(reason: &'static str, message: &str, object: &DynamicObject) -> Value {
+    let condition = Condition { kind: "Ready", holds: false, reason, message: message.to_owned() };
     json!({ "conditions": told(&[condition], &object.data["status"]["conditions"]) })
+}
+
+/// Adds the condition `ReconcileFailed`. A group without one of its shared objects is not ready.
+fn add_failures(conditions: &mut Vec<Condition>, outcome: &Outcome<'_>) {
+    let failure = outcome.obstacle.or(outcome.rejection);
+    let reason = failure.and_then(Failure::reason).unwrap_or("AsItShouldBe");
+    let message = failure.map(Failure::to_string).unwrap_or_default();
+    let ready = conditions.iter_mut().find(|condition| condition.kind == "Ready");
+    if let Some(ready) =
+        ready.filter(|ready| outcome.obstacle.is_some() || !ready.holds && failure.is_some())
+    {
+        *ready = Condition { kind: "Ready", holds: false, reason, message: message.clone() };
+    }
+    conditions.push(Condition {
+        kind: "ReconcileFailed",
+        holds: failure.is_some(),
+        reason,
+        message,
+    });
 }
 
 fn leads(pod: &Pod) -> bool {
@@ -122,10 +153,15 @@ fn leads(pod: &Pod) -> bool {
     }
 }
 
-fn unserved(group: &Group) -> Condition {
-    let holds = !group.unserved.is_empty();
-    let reason = if holds { "NotServed" } else { "AsItShouldBe" };
-    Condition { kind: "UnservedFields", holds, reason, message: group.unserved.join(", ") }
+/// A condition that holds if there are items to list.
+fn listing(kind: &'static str, reason: &'static str, items: &[String]) -> Condition {
+    let holds = !items.is_empty();
+    Condition {
+        kind,
+        holds,
+        reason: if holds { reason } else { "AsItShouldBe" },
+        message: items.join(", "),
+    }
 }
 
 /// Whether every change is kept, within some minutes.

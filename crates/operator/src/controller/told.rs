@@ -2,18 +2,21 @@
 
 use super::status::refusal;
 use super::{Failure, Operator};
-use crate::kinds::Kind;
+use crate::kinds::{self, KINDS, Kind};
 use crate::plan::Step;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::DynamicObject;
 use kube::runtime::events::{Event, EventType};
-use kube::{Resource, ResourceExt};
+use kube::{Api, Resource, ResourceExt};
 use serde_json::{Value, json};
 
 /// More is refused.
 const NOTE_BYTES_MAX: usize = 1000;
 /// Conditions whose messages are events as well: the condition, its reason, the event's, and whether that is a warning.
-const TOLD: [(&str, &str, &str, bool); 3] = [
+const TOLD: [(&str, &str, &str, bool); 6] = [
+    ("ReconcileFailed", "RequestRejected", "RequestRejected", true),
+    ("ReconcileFailed", "NameConflict", "NameConflict", true),
+    ("VolumeExpansionFailed", "Rejected", "VolumeExpansionFailed", true),
     ("TakeoverPending", "FormerPodsExist", "TakeoverPending", true),
     ("Restored", "Failed", "RestoreFailed", true),
     ("Restored", "Restored", "Restored", false),
@@ -54,19 +57,25 @@ impl Operator {
         if !old.is_empty() && !new.is_empty() && old != new {
             let labels = format!("kind=\"{}\"", kind.name);
             self.numbers.add("redoubt_operator_primary_changes_total", labels, 1.0);
-            let note = format!("{new} leads, and {old} did");
+            let note = format!("the primary changed from {old} to {new}");
             self.publish(kind, object, Notice::new("PrimaryChanged", note)).await;
         }
         Ok(())
     }
 
     /// Tells why a manifest is not served.
-    pub(super) async fn refuse(&self, kind: &Kind, object: &DynamicObject, message: &str) {
-        let status = refusal(message, object);
+    pub(super) async fn refuse(
+        &self,
+        kind: &Kind,
+        object: &DynamicObject,
+        reason: &'static str,
+        message: &str,
+    ) {
+        let status = refusal(reason, message, object);
         if let Err(error) = self.tell(kind, object, status).await {
             tracing::warn!("the status of {} cannot be written: {error}", object.name_any());
         }
-        let notice = Notice { is_warning: true, ..Notice::new("NotServed", message.to_owned()) };
+        let notice = Notice { is_warning: true, ..Notice::new(reason, message.to_owned()) };
         self.publish(kind, object, notice).await;
     }
 
@@ -76,7 +85,22 @@ impl Operator {
         kind: &Kind,
         object: &DynamicObject,
     ) -> Result<(), Failure> {
-        let status = json!({ "state": "Running", "specStatus": "Valid", "observedGeneration": object.metadata.generation });
+        let mut reason = String::new();
+        let replications = KINDS.iter().find(|other| Some(other.name) == kind.belongs_to);
+        if let Some((name, replications)) = kinds::monitored(object).zip(replications) {
+            let namespace = object.namespace().unwrap_or_default();
+            let api: Api<DynamicObject> = Api::namespaced_with(
+                self.hands.client.clone(),
+                &namespace,
+                &replications.resource(),
+            );
+            if name.is_empty() || api.get_opt(name).await?.is_none() {
+                reason =
+                    format!("no sentinels run, because there is no RedisReplication \"{name}\"");
+            }
+        }
+        let state = if reason.is_empty() { "Running" } else { "Pending" };
+        let status = json!({ "state": state, "reason": reason, "specStatus": "Valid", "observedGeneration": object.metadata.generation });
         self.tell(kind, object, status).await
     }
 

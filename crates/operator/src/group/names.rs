@@ -3,7 +3,7 @@
 //! Names and labels are those that users of a kind of manifest have in their scripts, monitors and network policies. Ours
 //! stand beside them: `redoubt.io/kind`, `/group`, `/shard` and `/role` find the same in all kinds.
 
-use super::{Group, Member, Naming, Shape};
+use super::{Group, Member, Naming, SecretKey, Shape};
 use std::collections::BTreeMap;
 
 /// Labels of a pod, or those that find some.
@@ -19,18 +19,39 @@ pub(crate) fn labels<const N: usize>(pairs: [(&str, &str); N]) -> Labels {
 }
 
 impl Group {
-    /// The name of what a group has one of: its config map, its lease, its service account.
-    pub fn base(&self) -> String {
+    /// The start of the names of the group's objects.
+    pub fn prefix(&self) -> String {
         match self.naming {
             Naming::Failover => format!("rfr-{}", self.owner.name),
             _ => self.owner.name.clone(),
         }
     }
 
+    /// The name of its config map, lease, service account, role, role binding and network policy. An application often has
+    /// such objects under the name of the group.
+    pub fn base(&self) -> String {
+        match self.environment.domain {
+            Some(_) if self.naming != Naming::Failover => format!("{}-redoubt", self.owner.name),
+            _ => self.prefix(),
+        }
+    }
+
+    /// The secret with the password of the internal user.
+    pub fn internal_secret(&self) -> SecretKey {
+        let secret = format!("{}-redoubt-internal", self.prefix());
+        SecretKey { secret, key: "password".into(), is_made: true }
+    }
+
+    /// The DNS name of a service. It is fully qualified, because musl ignores the search domains if `ndots` is low.
+    pub fn service_host(&self, service: &str) -> String {
+        let name = format!("{service}.{}.svc", self.owner.namespace);
+        self.environment.domain.iter().fold(name, |name, domain| format!("{name}.{domain}"))
+    }
+
     /// The service that gives a pod its name in DNS.
     pub fn subdomain(&self, member: &Member) -> String {
         match self.naming {
-            Naming::Failover => self.base(),
+            Naming::Failover => self.prefix(),
             Naming::OpsTree if self.is_sharded() => format!("{}-headless", set(&member.name)),
             _ => format!("{}-headless", self.owner.name),
         }
@@ -38,7 +59,7 @@ impl Group {
 
     /// The name by which others reach a pod, whatever its address is.
     pub fn host(&self, member: &Member) -> String {
-        format!("{}.{}.{}.svc", member.name, self.subdomain(member), self.owner.namespace)
+        format!("{}.{}", member.name, self.service_host(&self.subdomain(member)))
     }
 
     /// The name of the volume with the data, as the claims' template is called, for a set of pods such as `rfr-shop`.
@@ -80,6 +101,9 @@ impl Group {
             ("redoubt.io/shard", &member.shard.to_string()),
             ("app.kubernetes.io/component", component),
         ]));
+        if !self.is_sharded() {
+            all.extend(labels([("redoubt.io/sentinel", "true")]));
+        }
         if self.naming == Naming::OpsTree {
             let (setup, role) = self.ops_tree_role(member);
             all.extend(labels([

@@ -11,6 +11,9 @@ use base::Millis;
 use base::lock::{Mutex, Rank};
 use std::sync::Arc;
 
+/// A server that has been silent for this long fails the liveness probe.
+const SILENCE_MAX: Millis = Millis(30_000);
+
 /// What has become of the server's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Process {
@@ -19,6 +22,8 @@ pub(super) enum Process {
     Waits,
     /// It runs, and may still load its data.
     Runs,
+    /// It runs, but has stopped answering.
+    Hangs,
     /// It has ended, and is started again after a while.
     Rests,
 }
@@ -36,6 +41,8 @@ pub(super) struct Started {
     pub(super) is_witness: bool,
     /// It had no data.
     pub(super) is_empty: bool,
+    /// It starts with forwarding enabled.
+    pub(super) was_primary: bool,
     /// Its settings.
     pub(super) values: Values,
     /// Tells it from earlier starts.
@@ -54,6 +61,12 @@ struct State {
     refused: Vec<String>,
     renewed: Option<Millis>,
     is_alone: bool,
+    /// When the running server last answered.
+    answered: Option<Millis>,
+    /// When the pod was labelled as a replica, if that is its current label.
+    labelled_replica: Option<Millis>,
+    has_stale_name: bool,
+    problem: Option<String>,
 }
 
 /// Where it is told.
@@ -70,7 +83,7 @@ impl Board {
     /// The supervisor has started a server.
     pub(super) fn start(&self, started: Started) {
         let mut state = self.0.lock();
-        state.process = Process::Runs;
+        (state.process, state.answered, state.problem) = (Process::Runs, None, None);
         state.is_empty = started.is_empty;
         state.passwords = started.passwords.clone();
         state.started = Arc::new(started);
@@ -83,9 +96,10 @@ impl Board {
     }
 
     /// No server can be started yet; `is_empty` says whether there are data for one.
-    pub(super) fn wait(&self, is_empty: bool) {
+    pub(super) fn wait(&self, is_empty: bool, reason: &str) {
         let mut state = self.0.lock();
         (state.process, state.is_empty) = (Process::Waits, is_empty);
+        state.problem = Some(reason.to_owned());
     }
 
     /// What runs; `None` if nothing does.
@@ -107,6 +121,9 @@ impl Board {
     pub(super) fn see(&self, seen: Seen) {
         let mut state = self.0.lock();
         if state.process == Process::Runs {
+            if seen.answers {
+                state.answered = Some(base::clock::monotonic());
+            }
             state.seen = seen;
         }
     }
@@ -119,6 +136,27 @@ impl Board {
     pub(super) fn complain(&self, needs_restart: Vec<String>, refused: Vec<String>) {
         let mut state = self.0.lock();
         (state.needs_restart, state.refused) = (needs_restart, refused);
+    }
+
+    pub(super) fn set_stale_name(&self, is_stale: bool) {
+        self.0.lock().has_stale_name = is_stale;
+    }
+
+    /// Records the result of labelling the pod.
+    pub(super) fn set_label(&self, is_primary: bool, error: Option<String>) {
+        let mut state = self.0.lock();
+        let since = state.labelled_replica.unwrap_or_else(base::clock::monotonic);
+        if is_primary {
+            state.labelled_replica = None;
+        } else if error.is_none() {
+            state.labelled_replica = Some(since);
+        }
+        state.problem = error;
+    }
+
+    /// When the pod was labelled as a replica, if that is its current label.
+    pub(super) fn labelled_replica(&self) -> Option<Millis> {
+        self.0.lock().labelled_replica
     }
 
     /// The lease was written, or read as this pod's own.
@@ -161,7 +199,11 @@ impl Board {
             refused: state.refused.clone(),
             version: state.seen.version.clone(),
             wants_password: (state.started.number > 0).then(|| !state.passwords.wanted.is_empty()),
+            has_stale_name: state.has_stale_name,
+            problem: state.problem.clone(),
         };
-        (state.process, report)
+        let is_silent = |at: Millis| base::clock::monotonic().since(at) > SILENCE_MAX;
+        let hangs = state.process == Process::Runs && state.answered.is_some_and(is_silent);
+        (if hangs { Process::Hangs } else { state.process }, report)
     }
 }

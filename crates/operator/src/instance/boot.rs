@@ -109,6 +109,15 @@ pub(super) fn decide(
     }
 }
 
+/// Returns whether a replica with data should wait for the pod `primary` before it starts, given the replies of the other servers.
+///
+/// When a whole group stops, the primary may acknowledge writes after its replicas have exited. If two replicas came back first,
+/// they would elect one of themselves and those writes would be lost.
+pub(super) fn awaits_primary(primary: &str, others: &[(&str, Said)]) -> bool {
+    let has_lost_data = others.contains(&(primary, Said::Waits { is_empty: true }));
+    named(others).is_none() && !has_lost_data
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -138,6 +147,23 @@ mod tests {
         if let Decision::Lead(_) = decision {
             let witness = Newcomer { is_witness: true, ..own };
             assert!(matches!(decide(&witness, &facts, past, &others), Decision::Wait(_)));
+        }
+    }
+
+    #[test]
+    fn after_a_full_stop_replicas_wait_for_the_primary() {
+        for (primary, replica, expected) in [
+            (Said::Nothing, Said::Nothing, true),
+            (Said::Nothing, FULL, true),
+            (Said::Nothing, EMPTY, true),
+            (FULL, FULL, true),
+            (EMPTY, FULL, false),
+            (names("b.x", 1), FULL, false),
+            // The group did not stop, or the other replica's wait has timed out.
+            (Said::Nothing, names("b.x", 1), false),
+        ] {
+            let others = [("b", primary), ("c", replica)];
+            assert_eq!(awaits_primary("b", &others), expected, "{others:?}");
         }
     }
 

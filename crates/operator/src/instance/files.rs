@@ -22,6 +22,8 @@ pub(super) struct Mounted {
     pub(super) former_password: Option<String>,
     /// The user's users.
     pub(super) users: Option<String>,
+    /// The password of the internal user.
+    pub(super) internal_password: Option<String>,
 }
 
 impl Mounted {
@@ -31,7 +33,7 @@ impl Mounted {
     /// One line about what is missing, or cannot be read.
     pub(super) fn read(paths: &Paths) -> Result<Mounted, String> {
         let facts = needed(&paths.facts())?;
-        let facts = serde_json::from_str(&facts)
+        let facts: Facts = serde_json::from_str(&facts)
             .map_err(|error| format!("cannot read {}: {error}", paths.facts().display()))?;
         let settings = optional(&paths.settings())?.unwrap_or_default();
         // Whoever makes a file of a word often leaves a line end there.
@@ -41,8 +43,15 @@ impl Mounted {
         };
         let password = word(&paths.password())?.unwrap_or_else(|| password_in(&settings));
         let former_password = word(&paths.former_password())?;
-        let users = optional(&paths.users())?;
-        Ok(Mounted { facts, settings, password, former_password, users })
+        let internal_password = word(&paths.internal_password())?;
+        // Like Redis, the server does not start without its ACL file: the file may restrict `default`.
+        let users = match &facts.acl_file {
+            // A witness has no such volume, and accepts changes only from the internal user.
+            Some(_) if paths.is_witness(&facts) => Some("user default off".to_owned()),
+            Some(path) => Some(needed(&paths.at(path))?),
+            None => optional(&paths.users())?,
+        };
+        Ok(Mounted { facts, settings, password, former_password, users, internal_password })
     }
 
     /// The pod called `name`, and whether that is a sentinel without data.
@@ -51,6 +60,15 @@ impl Mounted {
         let server = self.facts.servers.iter().find(is_meant).map(|peer| (peer, false));
         server.or_else(|| self.facts.witnesses.iter().find(is_meant).map(|peer| (peer, true)))
     }
+}
+
+/// Replaces a file atomically.
+///
+/// # Errors
+/// Returns a message with the path and the cause.
+pub(super) fn write(path: &Path, text: &str) -> Result<(), String> {
+    conf::rewrite::file::replace(path, text.as_bytes())
+        .map_err(|error| format!("cannot write {}: {}", path.display(), base::reason(&error)))
 }
 
 /// The password of a user who has put it among the settings.

@@ -6,7 +6,6 @@
 use super::Agent;
 use super::board::Started;
 use super::lease::{Held, Kubernetes};
-use super::passing::Passing;
 use super::reach::{Reach, call, refusal};
 use super::seen::Seen;
 use crate::facts::Role;
@@ -60,7 +59,6 @@ pub(super) fn run(agent: &Agent) {
     let (mut told, mut tried) = (None, Millis(0));
     let mut complaint = String::new();
     let mut held = None;
-    let mut passing = Passing::default();
     loop {
         thread::sleep(PERIOD);
         let Some(started) = agent.board.running().filter(|started| !started.is_witness) else {
@@ -80,21 +78,17 @@ pub(super) fn run(agent: &Agent) {
         }
         let result = tell(agent, kubernetes, &started, &news, &mut held, is_new);
         tried = base::clock::monotonic();
-        let text = result.err().unwrap_or_default();
-        match text.as_str() {
-            // Services follow within a moment, and this is looked at again after some seconds.
-            "" if is_new => {}
-            "" => passing.end(agent, &started),
-            _ if is_new && !news.leads && !is_sharded => passing.begin(agent, &started),
-            _ => {}
-        }
+        let error =
+            result.err().map(|error| format!("cannot label the pod with its role: {error}"));
+        agent.board.set_label(news.leads, error.clone());
+        let text = error.unwrap_or_default();
         if text.is_empty() {
             told = Some(news);
         } else {
             held = None;
         }
         if text != complaint && !text.is_empty() {
-            super::tell(&format!("cannot tell the API server who is the primary: {text}"));
+            super::tell(&text);
         }
         complaint = text;
     }

@@ -1,6 +1,6 @@
 //! The API server, as far as a pod needs it: its group's lease, labels of pods, and the password of a group that it follows.
 //!
-//! Calls wait for their answer, a few seconds at most.
+//! Calls block until they have an answer or time out.
 
 use super::options::Options;
 use super::paths::Paths;
@@ -16,11 +16,14 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs;
 use std::future::Future;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-const CONNECT_MAX: Duration = Duration::from_secs(1);
-const CALL_MAX: Duration = Duration::from_secs(2);
+/// The timeout of a call. It is short, so that a dead connection delays a failover little. It doubles after each timeout, so
+/// that calls to an overloaded API server complete.
+const TIMEOUT_MIN_MS: u64 = 2_000;
+const TIMEOUT_MAX_MS: u64 = 16_000;
 /// Which group the lease is of: an earlier one of the same name may have left it.
 const GROUP: &str = "redoubt.io/group";
 /// What the API server answers.
@@ -34,6 +37,7 @@ pub(super) struct Kubernetes {
     runtime: Runtime,
     client: Client,
     namespace: String,
+    timeout_ms: AtomicU64,
 }
 
 /// The lease as it was read; it can be written once from there.
@@ -95,11 +99,10 @@ impl Kubernetes {
         let cannot = |error: &dyn std::fmt::Display| format!("cannot use the API server: {error}");
         let mut config =
             Config::new(format!("https://{address}/").parse().map_err(|error| cannot(&error))?);
+        // Without a list, the client loads the system's CAs, and the image has none. The file is reloaded when it changes.
+        config.root_cert = Some(Vec::new());
         config.root_cert_file = Some(paths.account("ca.crt"));
         config.auth_info.token_file = Some(paths.account("token").to_string_lossy().into_owned());
-        config.connect_timeout = Some(CONNECT_MAX);
-        config.read_timeout = Some(CALL_MAX);
-        config.write_timeout = Some(CALL_MAX);
         config.default_retry = false;
         let namespace = options.namespace.clone();
         let namespace = namespace.or_else(|| fs::read_to_string(paths.account("namespace")).ok());
@@ -110,7 +113,12 @@ impl Kubernetes {
             let _inside = runtime.enter();
             Client::try_from(config).map_err(|error| cannot(&error))?
         };
-        Ok(Some(Kubernetes { runtime, client, namespace: namespace.trim().to_owned() }))
+        Ok(Some(Kubernetes {
+            runtime,
+            client,
+            namespace: namespace.trim().to_owned(),
+            timeout_ms: TIMEOUT_MIN_MS.into(),
+        }))
     }
 
     /// Reads the lease of a group.
@@ -190,8 +198,14 @@ impl Kubernetes {
     }
 
     fn wait<T>(&self, call: impl Future<Output = T>) -> Result<T, String> {
-        let bounded = async { tokio::time::timeout(CALL_MAX, call).await };
-        self.runtime.block_on(bounded).map_err(|_| "the API server does not answer".to_owned())
+        let (timeout_ms, start) =
+            (self.timeout_ms.load(Ordering::Relaxed), base::clock::monotonic());
+        let bounded = async { tokio::time::timeout(Duration::from_millis(timeout_ms), call).await };
+        let result = self.runtime.block_on(bounded);
+        let elapsed_ms = base::clock::monotonic().since(start).0;
+        self.timeout_ms
+            .store((2 * elapsed_ms).clamp(TIMEOUT_MIN_MS, TIMEOUT_MAX_MS), Ordering::Relaxed);
+        result.map_err(|_| "the API server does not answer".to_owned())
     }
 }
 

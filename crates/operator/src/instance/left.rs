@@ -1,6 +1,9 @@
 //! What an earlier run has left on the disk: whom the server followed, and what its sentinel remembers.
 
+use super::files;
 use super::paths::Paths;
+use super::settings::Values;
+use crate::facts::Facts;
 use base::HostPort;
 use base::host_port::parse_port;
 use conf::{LoadRequest, Settings};
@@ -8,7 +11,7 @@ use std::fs;
 use std::path::Path;
 
 /// How the names of files begin that are no data: those of the agent, and what servers and sentinels remember.
-const NO_DATA: [&str; 5] = ["lost+found", "nodes.conf", "redoubt.", "sentinel", "users.acl"];
+const NO_DATA: [&str; 4] = ["lost+found", "nodes.conf", "redoubt.", "sentinel"];
 
 /// A pod that has run before.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +37,12 @@ impl Left {
             follows: settings.replicaof.get().as_deref().cloned(),
             watches,
             asked: settings.requirepass.string(),
-            shown: settings.masterauth.string(),
+            // The internal user's password must never become one of `default`.
+            shown: if settings.masteruser.get().is_empty() {
+                settings.masterauth.string()
+            } else {
+                settings.requirepass.string()
+            },
         })
     }
 
@@ -65,12 +73,88 @@ fn watched(loaded: &conf::Loaded, group: &str) -> Option<HostPort> {
 pub(super) fn is_empty(data: &Path) -> bool {
     let Ok(entries) = fs::read_dir(data) else { return true };
     let mut names = entries.filter_map(Result::ok).map(|entry| entry.file_name());
-    names.all(|name| NO_DATA.iter().any(|start| name.to_string_lossy().starts_with(start)))
+    names.all(|name| {
+        Path::new(&name).extension().is_some_and(|extension| extension == "acl")
+            || NO_DATA.iter().any(|start| name.to_string_lossy().starts_with(start))
+    })
+}
+
+/// Updates the names of the group's pods in the files of an earlier run. They differ if the volume was used with another
+/// cluster domain, or by a release that omitted the domain.
+///
+/// # Errors
+/// Returns a message if a file cannot be written.
+pub(super) fn update_host_names(paths: &Paths, facts: &Facts) -> Result<(), String> {
+    let without_domain = |host: &str| host.split('.').take(4).collect::<Vec<_>>().join(".");
+    let current = |word: &str| {
+        let name = word.trim_matches(['"', '\n']);
+        let mut peers = facts.servers.iter().chain(&facts.witnesses);
+        let peer = peers.find(|peer| without_domain(&peer.host) == without_domain(name));
+        peer.map_or_else(|| word.to_owned(), |peer| word.replace(name, &peer.host))
+    };
+    for path in [paths.server_conf(), paths.sentinel_state()] {
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        let words = text
+            .split_inclusive('\n')
+            .map(|line| line.split(' ').map(current).collect::<Vec<_>>().join(" "));
+        let updated: String = words.collect();
+        if updated != text {
+            files::write(&path, &updated)?;
+        }
+    }
+    Ok(())
+}
+
+/// The name of an existing append-only file that differs from the configured one only in case. Some versions of `OpsTree`'s
+/// operator write `Appendonly.aof`.
+pub(super) fn append_file_name(paths: &Paths, values: &Values) -> Option<String> {
+    let directory = paths.data().join(values.get("appenddirname")?);
+    let wanted = format!("{}.manifest", values.get("appendfilename")?);
+    let entries = fs::read_dir(&directory).ok().filter(|_| !directory.join(&wanted).exists())?;
+    let mut names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    Some(
+        names
+            .find(|name| name.eq_ignore_ascii_case(&wanted))?
+            .strip_suffix(".manifest")?
+            .to_owned(),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_of_format_version_2_get_the_current_host_names() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::new(root.path());
+        fs::create_dir_all(paths.data()).unwrap();
+        let conf = "replicaof db-1.db.a.svc 6379\nmasteruser redoubt-internal\nmasterauth x\n";
+        fs::write(paths.server_conf(), conf).unwrap();
+        let state =
+            "sentinel monitor m db-1.db.a.svc 6379 2\nsentinel announce-ip \"db-1.db.b.svc\"\n";
+        fs::write(paths.sentinel_state(), state).unwrap();
+        let host = "db-1.db.a.svc.cluster.local";
+        let peer = crate::facts::Peer { name: "db-1".to_owned(), host: host.to_owned() };
+        update_host_names(&paths, &Facts { servers: vec![peer], ..Facts::default() }).unwrap();
+        let primary = Some(HostPort::new(host, 6379));
+        let expected = Left { follows: primary.clone(), watches: primary, ..Left::default() };
+        assert_eq!(Left::read(&paths, "m"), Some(expected));
+        assert!(fs::read_to_string(paths.sentinel_state()).unwrap().contains("\"db-1.db.b.svc\""));
+    }
+
+    #[test]
+    fn an_append_only_file_with_a_capital_letter_is_found() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::new(root.path());
+        let values =
+            Values::from([("appenddirname", "d".into()), ("appendfilename", "a.aof".into())]);
+        fs::create_dir_all(paths.data().join("d")).unwrap();
+        for (file, expected) in [("b.aof", None), ("A.aof", Some("A.aof")), ("a.aof", None)] {
+            fs::write(paths.data().join(format!("d/{file}.manifest")), "").unwrap();
+            assert_eq!(append_file_name(&paths, &values).as_deref(), expected, "{file}");
+        }
+    }
 
     #[test]
     fn a_server_goes_on_as_it_was() {

@@ -5,14 +5,13 @@
 
 use super::Agent;
 use super::board::Started;
-use super::files::Mounted;
-use super::others;
-use super::passwords::{Others, Passwords, Step};
+use super::files::{self, Mounted};
+use super::passwords::{Credentials, Others, Passwords, Step};
 use super::reach::{Reach, refusal};
 use super::sentinels::Sentinels;
 use super::settings::{Sound, Values};
+use super::{others, users, written};
 use base::Millis;
-use conf::rewrite::file;
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
@@ -35,8 +34,9 @@ struct Live {
     sentinel: BTreeMap<String, String>,
     /// What it asks for, and what it shows; `None` if that is not known.
     asked: Option<String>,
-    shown: Option<String>,
+    shown: Option<Credentials>,
     users: String,
+    is_witness: bool,
     /// When the password has last come a step further.
     stepped: Millis,
     refused_users: Option<String>,
@@ -66,18 +66,25 @@ pub(super) fn run(agent: &Agent) {
 impl Live {
     /// What a server has that was just started.
     fn of(started: &Started) -> Live {
-        let live =
-            Live { number: started.number, stepped: base::clock::monotonic(), ..Live::default() };
+        let live = Live {
+            number: started.number,
+            stepped: base::clock::monotonic(),
+            is_witness: started.is_witness,
+            ..Live::default()
+        };
         if started.is_witness {
             // Its file may be an old one.
-            return live;
+            return Live {
+                users: users::for_witness(&started.mounted, &started.passwords),
+                ..live
+            };
         }
         Live {
             values: started.values.clone(),
             sentinel: sentinel_values(&started.mounted),
             asked: Some(started.passwords.asked.clone()),
-            shown: Some(started.passwords.shown.clone()),
-            users: started.passwords.acl_file(started.mounted.users.as_deref()),
+            shown: Some(started.passwords.peer_login(&started.mounted.facts)),
+            users: users::for_server(&started.mounted, &started.passwords),
             ..live
         }
     }
@@ -85,12 +92,16 @@ impl Live {
     /// Makes the server as it is wanted now.
     fn follow(&mut self, agent: &Agent, started: &Started) -> Result<(), String> {
         let mounted = Mounted::read(&agent.paths)?;
+        if users::copy_saved(&agent.paths, &mounted)? {
+            return Ok(());
+        }
         let passwords = agent.board.passwords();
         let is_same = self.mounted.as_ref() == Some(&mounted);
         if is_same && passwords.are_settled() {
             return Ok(());
         }
-        let passwords = passwords.changed(&mounted.password);
+        let passwords =
+            passwords.changed(&mounted.password).with_internal(mounted.internal_password.as_ref());
         agent.board.set_passwords(passwords.clone());
         let reach = Reach::new(&mounted, &passwords, &agent.paths);
         let host = agent.options.server_host();
@@ -105,21 +116,22 @@ impl Live {
         } else {
             Some(reach.sentinel(&host, PATIENCE).ok_or("the sentinel does not answer")?)
         };
-        if let Some(server) = &mut server {
+        if let Some(server) = server.as_mut().or(sentinel.as_mut()) {
             self.load_users(agent, &mounted, &passwords, server)?;
         }
         let passwords = self.turn_password(agent, &mounted, &reach, passwords);
         self.apply_passwords(&mounted, &passwords, server.as_mut(), sentinel.as_mut())?;
-        if let Some(server) = &mut server {
+        if let Some(server) = server.as_mut().or(sentinel.as_mut()) {
             self.load_users(agent, &mounted, &passwords, server)?;
         }
         agent.board.set_passwords(passwords);
         if is_same {
             return Ok(());
         }
-        let sound = Sound::read(&mounted);
+        let sound =
+            Sound::read(&mounted).within_limit(agent.options.memory_limit, Some(&self.values));
         let mut refused = sound.refused;
-        let mut needs_restart = at_start_only(&started.mounted, &mounted);
+        let mut needs_restart = at_start_only(&started.mounted, &mounted, self.is_witness);
         if let Some(server) = &mut server {
             self.set_values(sound.values, server, &mut needs_restart, &mut refused)?;
         }
@@ -140,16 +152,15 @@ impl Live {
         passwords: &Passwords,
         server: &mut Client,
     ) -> Result<(), String> {
-        let users = passwords.acl_file(mounted.users.as_deref());
+        let users = if self.is_witness {
+            users::for_witness(mounted, passwords)
+        } else {
+            users::for_server(mounted, passwords)
+        };
         if users == self.users {
             return Ok(());
         }
-        let path = agent.paths.acl_file();
-        let write = |text: &str| {
-            file::replace(&path, text.as_bytes()).map_err(|error| {
-                format!("cannot write {}: {}", path.display(), base::reason(&error))
-            })
-        };
+        let write = |text: &str| files::write(&agent.paths.acl_file(), text);
         write(&users)?;
         self.refused_users = match ask(server, &["ACL", "LOAD"])? {
             Ok(()) => None,
@@ -222,12 +233,16 @@ impl Live {
         mut server: Option<&mut Client>,
         sentinel: Option<&mut Client>,
     ) -> Result<(), String> {
-        let is_shown = self.shown.as_ref() == Some(&passwords.shown);
+        let login = passwords.peer_login(&mounted.facts);
+        let is_shown = self.shown.as_ref() == Some(&login);
         let is_asked = self.asked.as_ref() == Some(&passwords.asked);
         if let Some(server) = &mut server {
             // Another group's is set by who looks for that.
             if !is_shown && mounted.facts.follows.is_none() {
-                ask(server, &["CONFIG", "SET", "masterauth", &passwords.shown])??;
+                ask(
+                    server,
+                    &["CONFIG", "SET", "masteruser", login.user, "masterauth", &login.password],
+                )??;
             }
             if !is_asked {
                 ask(server, &["CONFIG", "SET", "requirepass", &passwords.asked])??;
@@ -243,9 +258,12 @@ impl Live {
             && !is_shown
         {
             let name = mounted.facts.name.as_str();
-            ask(sentinel, &["SENTINEL", "SET", name, "auth-pass", &passwords.shown])??;
+            ask(
+                sentinel,
+                &["SENTINEL", "SET", name, "auth-user", login.user, "auth-pass", &login.password],
+            )??;
         }
-        self.shown = Some(passwords.shown.clone());
+        self.shown = Some(login);
         self.asked = Some(passwords.asked.clone());
         Ok(())
     }
@@ -314,7 +332,7 @@ fn ask(client: &mut Client, words: &[&str]) -> Result<Result<(), String>, String
 }
 
 /// What has changed since the start that no command changes.
-fn at_start_only(started: &Mounted, now: &Mounted) -> BTreeSet<String> {
+fn at_start_only(started: &Mounted, now: &Mounted, is_witness: bool) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (name, is_same) in [
         ("port", started.facts.port == now.facts.port),
@@ -331,9 +349,10 @@ fn at_start_only(started: &Mounted, now: &Mounted) -> BTreeSet<String> {
         // Those are no settings that have a value.
         let is_other = |line: &&str| {
             let name = line.split_whitespace().next().unwrap_or_default();
-            ["rename-command", "loadmodule", "include"]
-                .iter()
-                .any(|one| one.eq_ignore_ascii_case(name))
+            is_witness && written::applies_to_witness(line)
+                || ["rename-command", "loadmodule", "include"]
+                    .iter()
+                    .any(|one| one.eq_ignore_ascii_case(name))
         };
         lines.filter(is_other).map(str::to_owned).collect()
     };
@@ -356,7 +375,7 @@ mod tests {
         };
         let before = mounted("maxmemory 1\nrename-command KEYS \"\"\n", 1);
         let changed = |settings, port| {
-            let names = at_start_only(&before, &mounted(settings, port));
+            let names = at_start_only(&before, &mounted(settings, port), false);
             names.into_iter().collect::<Vec<_>>().join(" ")
         };
         assert_eq!(changed("rename-command KEYS \"\"\nhz 5\n# include x", 1), "");

@@ -1,5 +1,6 @@
 //! The command line of the agent, and what its pod tells it by the environment.
 
+use crate::facts::MEMORY_LIMIT_VARIABLE;
 use base::Millis;
 use lexopt::{Arg, Parser, ValueExt};
 use std::ffi::OsString;
@@ -16,7 +17,7 @@ answers at port 8181 to /startup, /live, /ready and /status.
   --old-password SECONDS  how long clients may still log in by a password that was replaced,
                           once all servers know the new one (3600)
 
-The environment says who this is: POD_NAME, POD_IP and POD_NAMESPACE.
+Environment: POD_NAME, POD_IP, POD_NAMESPACE, and REDOUBT_MEMORY_LIMIT in bytes.
 ";
 
 /// How long clients may still log in by a password that was replaced.
@@ -35,6 +36,8 @@ pub(super) struct Options {
     pub(super) ip: Option<IpAddr>,
     /// The namespace of the pod, if it is told.
     pub(super) namespace: Option<String>,
+    /// The memory limit of the container, in bytes.
+    pub(super) memory_limit: Option<u64>,
 }
 
 impl Options {
@@ -69,6 +72,7 @@ fn parse_with(
         pod: told("POD_NAME").or_else(|| told("HOSTNAME")).unwrap_or_default(),
         ip: None,
         namespace: told("POD_NAMESPACE"),
+        memory_limit: told(MEMORY_LIMIT_VARIABLE).and_then(|bytes| bytes.parse().ok()),
     };
     let mut parser = Parser::from_args(words);
     while let Some(argument) = parser.next()? {

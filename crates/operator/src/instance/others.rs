@@ -15,15 +15,13 @@ const PATIENCE: Duration = Duration::from_millis(300);
 /// The longest answer of another agent.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// What all others say, by the names of their pods.
+/// Queries `peers` about the primary of `group`, and returns the replies by pod name.
 pub(super) fn ask<'m>(
-    mounted: &'m Mounted,
+    peers: impl Iterator<Item = &'m Peer>,
+    group: &str,
     reach: &Reach,
-    own: &Newcomer<'_>,
 ) -> Vec<(&'m str, Said)> {
-    let facts = &mounted.facts;
-    let others = facts.servers.iter().chain(&facts.witnesses).filter(|peer| peer.name != own.name);
-    others.map(|peer| (peer.name.as_str(), ask_one(peer, &facts.name, reach))).collect()
+    peers.map(|peer| (peer.name.as_str(), ask_one(peer, group, reach))).collect()
 }
 
 fn ask_one(peer: &Peer, group: &str, reach: &Reach) -> Said {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! asked    requirepass: what clients have been told; the last one that is taken away
-//! shown    masterauth: what this node itself logs in by
+//! shown    masterauth: what this node logs in by, until every pod has the internal user
 //! wanted   what the operator has mounted
 //! ```
 //!
@@ -13,9 +13,8 @@
 //! its first password, or loses it, goes on as before until all nodes want the change, and then all turn within a second or
 //! two. Meanwhile each shows the password, also where nobody asks for one: that hinders no login between nodes.
 
+use crate::facts::{Facts, INTERNAL_USER};
 use base::Millis;
-use sha2::{Digest, Sha256};
-use std::fmt::Write;
 
 /// How long nodes that do not answer are waited for. They take the new password when they come back.
 const SILENCE_MAX: Millis = Millis(60_000);
@@ -29,6 +28,15 @@ pub(super) struct Passwords {
     pub(super) shown: String,
     /// What it is to be.
     pub(super) wanted: String,
+    /// The passwords that the internal user has had since the server started, newest first.
+    pub(super) internal: Vec<String>,
+}
+
+/// A user name, which is empty for `default`, and a password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Credentials {
+    pub(super) user: &'static str,
+    pub(super) password: String,
 }
 
 /// What the other nodes say to the password that is wanted: whether they take it; or whether they, too, want one, or none.
@@ -57,12 +65,20 @@ impl Passwords {
     /// Those of a node that has had `asked` and `shown`, and is to have `wanted`.
     pub(super) fn new(asked: &str, shown: &str, wanted: &str) -> Passwords {
         let shown = if shown.is_empty() { wanted } else { shown };
-        Passwords { asked: asked.to_owned(), shown: shown.to_owned(), wanted: wanted.to_owned() }
+        Passwords {
+            asked: asked.to_owned(),
+            shown: shown.to_owned(),
+            wanted: wanted.to_owned(),
+            internal: Vec::new(),
+        }
     }
 
     /// The same with another password wanted.
     pub(super) fn changed(&self, wanted: &str) -> Passwords {
-        Passwords::new(&self.asked, &self.shown, wanted)
+        Passwords {
+            internal: self.internal.clone(),
+            ..Passwords::new(&self.asked, &self.shown, wanted)
+        }
     }
 
     /// Whether there is nothing more to be done.
@@ -102,41 +118,20 @@ impl Passwords {
         (self.asked != self.wanted && waited >= grace).then_some(Step::Forget)
     }
 
-    /// The file of users: everybody who is `default` may do everything, unless the user's own lines say otherwise.
-    pub(super) fn acl_file(&self, users: Option<&str>) -> String {
-        let users = users.unwrap_or_default();
-        let mut text = String::new();
-        if !defines_default(users) {
-            text.push_str("user default on sanitize-payload");
-            if self.asked.is_empty() {
-                text.push_str(" nopass");
-            } else {
-                for password in self.all() {
-                    text.push_str(" #");
-                    for byte in Sha256::digest(password) {
-                        // Writing to a string does not fail.
-                        let _ = write!(text, "{byte:02x}");
-                    }
-                }
-            }
-            text.push_str(" ~* &* +@all\n");
+    /// The credentials with which this node authenticates to the others.
+    pub(super) fn peer_login(&self, facts: &Facts) -> Credentials {
+        match self.internal.first().filter(|_| facts.has_internal_user) {
+            Some(password) => Credentials { user: INTERNAL_USER, password: password.clone() },
+            None => Credentials { user: "", password: self.shown.clone() },
         }
-        // The file has no comments.
-        let lines = users.lines().map(str::trim).filter(|line| !line.is_empty());
-        for line in lines.filter(|line| !line.starts_with('#')) {
-            text.extend([line, "\n"]);
-        }
-        text
     }
-}
 
-/// Whether a file of users says what `default` may do.
-pub(super) fn defines_default(users: &str) -> bool {
-    users.lines().any(|line| {
-        let mut words = line.split_whitespace();
-        words.next().is_some_and(|word| word.eq_ignore_ascii_case("user"))
-            && words.next() == Some("default")
-    })
+    /// Adds the mounted password of the internal user.
+    pub(super) fn with_internal(mut self, password: Option<&String>) -> Passwords {
+        self.internal.retain(|known| Some(known) != password);
+        self.internal.splice(..0, password.cloned());
+        self
+    }
 }
 
 #[cfg(test)]
@@ -176,7 +171,7 @@ mod tests {
         for (old, new, shown) in [("", "new", "new"), ("old", "", "old")] {
             let changed = Passwords::new(old, old, new);
             assert_eq!((changed.shown.as_str(), changed.all()), (shown, vec![shown]));
-            let is_open = |passwords: &Passwords| passwords.acl_file(None).contains(" nopass ");
+            let is_open = |passwords: &Passwords| passwords.asked.is_empty();
             assert_eq!(is_open(&changed), old.is_empty());
             assert_eq!(changed.next(Others::Refuse, SILENCE_MAX, GRACE), None);
             assert_eq!(changed.next(Others::Agree, Millis(0), GRACE), Some(Step::Turn));
@@ -189,22 +184,5 @@ mod tests {
         }
         assert!(Passwords::default().are_settled() && Passwords::default().all() == [""]);
         assert!(Passwords::new("a", "b", "c").all() == ["c", "b", "a"]);
-    }
-
-    #[test]
-    fn the_file_lets_in_whoever_has_one_of_them() {
-        // printf old | sha256sum
-        let old = "cba06b5736faf67e54b07b561eae94395e774c517a7d910a54369e1263ccfbd4";
-        let new = "11507a0e2f5e69d5dfa40a62a1bd7b6ee57e6bcd85c67c9b8431b36fff21c437";
-        let text =
-            Passwords::new("old", "old", "new").acl_file(Some("# mine\n\nuser app on >x +get\n"));
-        let expected = format!(
-            "user default on sanitize-payload #{new} #{old} ~* &* +@all\nuser app on >x +get\n"
-        );
-        assert_eq!(text, expected);
-        let open = Passwords::default().acl_file(None);
-        assert_eq!(open, "user default on sanitize-payload nopass ~* &* +@all\n");
-        let own = "user default off\n";
-        assert_eq!(Passwords::new("a", "a", "a").acl_file(Some(own)), own);
     }
 }

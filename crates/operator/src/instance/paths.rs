@@ -1,8 +1,8 @@
 //! Where things lie: as `facts.rs` says, under a folder if one is given.
 
 use crate::facts::{
-    DATA_FOLDER, FACTS_FILE, FORMER_PASSWORD, GROUP_FOLDER, PASSWORD_FOLDER, SETTINGS_FILE,
-    TLS_FOLDER, USERS_FOLDER,
+    DATA_FOLDER, FACTS_FILE, FORMER_PASSWORD, GROUP_FOLDER, INTERNAL_FOLDER, PASSWORD_FOLDER,
+    SETTINGS_FILE, TLS_FOLDER, USERS_FOLDER,
 };
 use std::path::{Path, PathBuf};
 
@@ -13,14 +13,30 @@ const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 #[derive(Clone, Debug)]
 pub(super) struct Paths {
     root: PathBuf,
+    /// The name of the pod.
+    pod: String,
 }
 
 impl Paths {
     pub(super) fn new(root: &Path) -> Paths {
-        Paths { root: std::path::absolute(root).unwrap_or_else(|_| root.to_owned()) }
+        Paths {
+            root: std::path::absolute(root).unwrap_or_else(|_| root.to_owned()),
+            pod: String::new(),
+        }
     }
 
-    fn at(&self, folder: &str) -> PathBuf {
+    /// The same paths, for the pod of that name.
+    pub(super) fn of_pod(self, pod: &str) -> Paths {
+        Paths { pod: pod.to_owned(), ..self }
+    }
+
+    /// Whether these are the paths of a witness.
+    pub(super) fn is_witness(&self, facts: &crate::facts::Facts) -> bool {
+        facts.witnesses.iter().any(|peer| peer.name == self.pod)
+    }
+
+    /// An absolute path of the pod.
+    pub(super) fn at(&self, folder: &str) -> PathBuf {
         self.root.join(folder.trim_start_matches('/'))
     }
 
@@ -42,6 +58,11 @@ impl Paths {
     /// The one that others may still go by.
     pub(super) fn former_password(&self) -> PathBuf {
         self.at(PASSWORD_FOLDER).join(FORMER_PASSWORD)
+    }
+
+    /// The password of the internal user.
+    pub(super) fn internal_password(&self) -> PathBuf {
+        self.at(INTERNAL_FOLDER).join("password")
     }
 
     /// The user's users.
@@ -71,7 +92,7 @@ impl Paths {
 
     /// Who may come in, as the server reads it.
     pub(super) fn acl_file(&self) -> PathBuf {
-        self.data().join("users.acl")
+        self.data().join("redoubt.acl")
     }
 
     /// What a sentinel without data reads, and writes.

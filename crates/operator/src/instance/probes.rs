@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! /startup    the agent is at work: the server runs, or waits to hear what it is to be
-//! /live       the agent answers; a server that is slow or cut off is not killed for that
+//! /live       the server answers its agent; loading, a long script or a network partition do not count as failures
 //! /ready      clients are served well: by a primary, or by a replica that follows it
 //! /status     everything, as JSON
 //! ```
@@ -22,9 +22,12 @@ pub(super) fn answer(path: &str, (process, report): &(Process, Report)) -> Respo
     };
     match path {
         "/startup" => verdict(match process {
-            Process::Runs | Process::Waits => Ok("started"),
+            Process::Runs | Process::Hangs | Process::Waits => Ok("started"),
             Process::Rests => Err("the server has ended and is started again".to_owned()),
         }),
+        "/live" if *process == Process::Hangs => {
+            verdict(Err("the server has stopped answering its agent".to_owned()))
+        }
         "/live" => verdict(Ok("alive")),
         "/ready" => verdict(ready(report)),
         "/status" => match serde_json::to_string(report) {
@@ -86,6 +89,7 @@ mod tests {
             assert_eq!(answer("/startup", &told).status, startup);
             assert_eq!(answer("/live", &told).status, 200);
         }
+        assert_eq!(answer("/live", &(Process::Hangs, Report::default())).status, 503);
         assert_eq!(answer("/x", &(Process::Runs, Report::default())).status, 404);
     }
 

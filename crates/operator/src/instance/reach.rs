@@ -1,9 +1,9 @@
 //! How servers and sentinels of the group are reached.
 
 use super::files::Mounted;
-use super::passwords::Passwords;
+use super::passwords::{Credentials, Passwords};
 use super::paths::Paths;
-use crate::facts::SENTINEL_PORT;
+use crate::facts::{INTERNAL_USER, SENTINEL_PORT};
 use base::HostPort;
 use resp::Value;
 use std::time::Duration;
@@ -16,7 +16,8 @@ const NO_LOGIN: &str = "NOAUTH";
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reach {
     login: Login,
-    passwords: Vec<String>,
+    /// The credentials to try, in order.
+    credentials: Vec<Credentials>,
     port: u16,
 }
 
@@ -31,8 +32,12 @@ impl Reach {
                 login.set_value(option, &paths.tls(file).to_string_lossy());
             }
         }
-        let passwords = passwords.all().into_iter().map(str::to_owned).collect();
-        Reach { login, passwords, port: mounted.facts.port }
+        let internal = passwords.internal.iter().map(|password| (INTERNAL_USER, password.as_str()));
+        let all = internal.chain(passwords.all().into_iter().map(|password| ("", password)));
+        let credentials = all
+            .map(|(user, password)| Credentials { user, password: password.to_owned() })
+            .collect();
+        Reach { login, credentials, port: mounted.facts.port }
     }
 
     /// The address of the server at `host`.
@@ -42,14 +47,23 @@ impl Reach {
 
     /// A connection to the server at `host`, by whichever password it takes.
     pub(super) fn server(&self, host: &str, patience: Duration) -> Option<Client> {
-        let to = self.server_at(host);
-        for password in &self.passwords {
-            match self.connect(&to, password, patience) {
+        let mut client = self.connect(&self.server_at(host), "", patience).ok()?;
+        self.authenticate(&mut client)?.then_some(client)
+    }
+
+    /// Tries all credentials. Returns whether one was accepted, or `None` if the connection failed.
+    fn authenticate(&self, client: &mut Client) -> Option<bool> {
+        for Credentials { user, password } in &self.credentials {
+            if password.is_empty() {
+                return Some(true);
+            }
+            match client.log_in(Some(*user).filter(|user| !user.is_empty()), password) {
+                Ok(()) => return Some(true),
                 Err(ClientError::Refused(_)) => {}
-                other => return other.ok(),
+                Err(_) => return None,
             }
         }
-        None
+        Some(false)
     }
 
     /// Whether the server at `host` takes `password`; `None` if it does not answer.
@@ -66,18 +80,10 @@ impl Reach {
         }
     }
 
-    /// A connection to the sentinel at `host`. An embedded sentinel requires its server's password for changes; if it
-    /// accepts none of the known ones, the connection still serves discovery.
+    /// A connection to the sentinel at `host`. If it accepts none of the credentials, the connection may still serve discovery.
     pub(super) fn sentinel(&self, host: &str, patience: Duration) -> Option<Client> {
         let mut client = self.connect(&HostPort::new(host, SENTINEL_PORT), "", patience).ok()?;
-        for password in self.passwords.iter().filter(|password| !password.is_empty()) {
-            match client.log_in(None, password) {
-                Ok(()) => break,
-                Err(ClientError::Refused(_)) => {}
-                Err(_) => return None,
-            }
-        }
-        Some(client)
+        self.authenticate(&mut client).map(|_| client)
     }
 
     /// The way to servers that take `password`: those of this group, or of another that is encrypted as this one is.

@@ -26,6 +26,10 @@ impl Sentinels {
         let mut read = Sentinels { settings: USUAL.map(owned).into(), refused: Vec::new() };
         for (name, value) in &facts.sentinel_settings {
             let name = name.to_ascii_lowercase();
+            if NO_SETTINGS.contains(&name.as_str()) {
+                read.refused.push(format!("sentinel {name}: the operator manages this setting"));
+                continue;
+            }
             let setting = (name.clone(), value.clone());
             if let Err(reason) = config(std::slice::from_ref(&setting)) {
                 read.refused.push(format!("sentinel {name}: {reason}"));

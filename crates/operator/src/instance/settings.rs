@@ -1,5 +1,6 @@
 //! The user's settings: which of them the server takes, and what they come to.
 
+use crate::facts::MEMORY_LIMIT_COMMENT;
 use crate::instance::files::Mounted;
 use conf::table;
 use conf::{LoadError, LoadRequest, Settings};
@@ -71,6 +72,23 @@ impl Sound {
         sound.values = values.map(|(name, value)| (name, text(value))).collect();
         sound
     }
+
+    /// Lowers a `maxmemory` that was chosen for a higher memory limit than this container's: settings arrive before the pod
+    /// is replaced. The server keeps its `running` value, or starts with three quarters of its `limit`.
+    pub(super) fn within_limit(mut self, limit: Option<u64>, running: Option<&Values>) -> Sound {
+        let maxmemory = |values: &Values| values.get("maxmemory")?.parse::<u64>().ok();
+        let Some(limit) = limit else { return self };
+        let mut lines = self.text.lines();
+        let intended = lines.find_map(|line| line.strip_prefix(MEMORY_LIMIT_COMMENT)?.parse().ok());
+        let running = running.and_then(maxmemory).filter(|bytes| (1..=limit).contains(bytes));
+        let ceiling = running.unwrap_or(0).max(limit / 4 * 3);
+        let is_raised = intended.is_none_or(|intended: u64| intended > limit);
+        if is_raised && maxmemory(&self.values).is_some_and(|bytes| bytes > ceiling) {
+            self.text.extend(["maxmemory ", &ceiling.to_string(), "\n"]);
+            self.values.insert("maxmemory", ceiling.to_string());
+        }
+        self
+    }
 }
 
 /// What holds unless the user says something else.
@@ -81,6 +99,8 @@ fn usual(mounted: &Mounted) -> String {
     text.push_str("protected-mode no\n");
     if mounted.facts.tls.is_some() {
         text.push_str("tls-auth-clients optional\n");
+        // Certificates contain host names, not pod addresses.
+        text.push_str("cluster-preferred-endpoint-type hostname\n");
     }
     text
 }
@@ -92,7 +112,9 @@ fn load(text: &str) -> Result<Settings, LoadError> {
 
 fn is_ours(line: &str) -> bool {
     let name = line.split_whitespace().next().unwrap_or_default();
-    table::row(name.as_bytes()).is_some_and(|row| OURS.contains(&row.name))
+    // Users go to the ACL file.
+    name.eq_ignore_ascii_case("user")
+        || table::row(name.as_bytes()).is_some_and(|row| OURS.contains(&row.name))
 }
 
 #[cfg(test)]
@@ -112,6 +134,28 @@ mod tests {
             sound.refused.iter().map(|told| told.split(':').next().unwrap()).collect();
         assert_eq!(names, ["maxmemory-policy", "nonsense", "hz"]);
         assert!(sound.refused[0].contains("one of the following"), "{}", sound.refused[0]);
+    }
+
+    #[test]
+    fn maxmemory_stays_within_the_limit_of_this_container() {
+        for (intended, configured, running, expected) in [
+            (Some(400), 300, Some(75), "75"),
+            (Some(400), 300, None, "75"),
+            (Some(120), 90, Some(75), "75"),
+            (Some(400), 90, Some(90), "90"),
+            (None, 300, Some(90), "90"),
+            // These were chosen for this limit or a lower one.
+            (Some(100), 95, Some(75), "95"),
+            (Some(40), 30, Some(75), "30"),
+            (Some(400), 0, None, "0"),
+        ] {
+            let comment = intended.map(|bytes| format!("{MEMORY_LIMIT_COMMENT}{bytes}\n"));
+            let sound = read(&format!("{}maxmemory {configured}\n", comment.unwrap_or_default()));
+            let running = running.map(|bytes| read(&format!("maxmemory {bytes}")).values);
+            let sound = sound.within_limit(Some(100), running.as_ref());
+            assert_eq!(sound.values["maxmemory"], expected, "{intended:?} {configured}");
+            assert_eq!(load(&sound.text).unwrap().maxmemory.get().to_string(), expected);
+        }
     }
 
     #[test]

@@ -5,15 +5,15 @@
 use super::Agent;
 use super::board::Started;
 use super::boot::{self, Decision, Newcomer};
-use super::files::Mounted;
+use super::files::{Mounted, write};
 use super::left::{self, Left};
 use super::passwords::Passwords;
 use super::reach::Reach;
 use super::settings::Sound;
 use super::written::{Stand, Writer};
-use super::{others, tell, upstream};
-use base::Millis;
-use conf::rewrite::file;
+use super::{others, tell, upstream, users};
+use crate::facts::Peer;
+use base::{HostPort, Millis};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, wait};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::env;
@@ -38,6 +38,8 @@ const BACKOFF_MAX: Millis = Millis(30_000);
 const LIVED: Millis = Millis(60_000);
 /// How long the others have to elect another primary by themselves when this pod has lost its data.
 const RESIGN_AFTER: Millis = Millis(3_000);
+/// How long a replica waits for the previous primary after the whole group has stopped. Exceeds the usual DNS cache time of 30 s.
+const PRIMARY_WAIT_MAX: Millis = Millis(60_000);
 
 /// That the agent is to end.
 #[derive(Clone, Debug)]
@@ -76,6 +78,8 @@ struct Keeper<'a> {
     is_told: bool,
     /// Since when the others have named this pod, which has no data.
     named_since: Option<Millis>,
+    /// When this replica started to wait for the previous primary.
+    waiting_since: Option<Millis>,
     /// The last thing that was said about waiting.
     told: String,
 }
@@ -92,6 +96,7 @@ pub(super) fn run(agent: &Agent, stop: &Stop) -> ExitCode {
         look: Millis(0),
         is_told: false,
         named_since: None,
+        waiting_since: None,
         told: String::new(),
     };
     let mut is_ending = false;
@@ -165,7 +170,7 @@ impl Keeper<'_> {
             Err(reason) => {
                 self.next = base::clock::monotonic() + ASK_AGAIN;
                 let is_empty = left::is_empty(&self.agent.paths.data());
-                self.agent.board.wait(is_empty);
+                self.agent.board.wait(is_empty, &reason);
                 if self.told != reason {
                     tell(&format!("waiting: {reason}"));
                     self.told = reason;
@@ -193,6 +198,7 @@ impl Keeper<'_> {
     /// Writes the server's files and starts it.
     fn start(&mut self) -> Result<(), String> {
         let Agent { options, paths, board, .. } = self.agent;
+        users::copy_saved(paths, &Mounted::read(paths)?)?;
         let mounted = Mounted::read(paths)?;
         if self.is_fenced(&mounted) {
             return Err("the server is fenced".to_owned());
@@ -205,26 +211,14 @@ impl Keeper<'_> {
             .ok_or_else(|| format!("the group does not know of {} yet", options.pod))?;
         let host = peer.host.clone();
         let is_empty = left::is_empty(&data);
+        left::update_host_names(paths, &mounted.facts)?;
         let left = Left::read(paths, &mounted.facts.name);
-        let passwords = match &left {
-            // What it has shown was the password of another group.
-            Some(left) if left.is_of_another() => {
-                Passwords::new(&left.asked, &left.asked, &mounted.password)
-            }
-            Some(left) => Passwords::new(&left.asked, &left.shown, &mounted.password),
-            None => {
-                let reach = Reach::new(&mounted, &Passwords::default(), paths);
-                let others = match &mounted.former_password {
-                    Some(former) => former,
-                    // The group has had none, and turns when this one is there.
-                    None if others::is_open(&mounted, &reach, &options.pod) => "",
-                    None => &mounted.password,
-                };
-                Passwords::new(others, others, &mounted.password)
-            }
-        };
-        let stand = self.stand(&mounted, left, &passwords, &host, is_witness)?;
-        let sound = Sound::read(&mounted);
+        let passwords = initial_passwords(self.agent, &mounted, left.as_ref());
+        let was_primary =
+            !mounted.facts.is_sharded && left.as_ref().is_some_and(|left| left.follows.is_none());
+        let stand =
+            Stand { was_primary, ..self.stand(&mounted, left, &passwords, &host, is_witness)? };
+        let sound = Sound::read(&mounted).within_limit(options.memory_limit, None);
         let writer = Writer {
             mounted: &mounted,
             options,
@@ -237,21 +231,31 @@ impl Keeper<'_> {
             // Its own file, in which it remembers what it has learned.
             let conf = paths.witness_conf();
             if !conf.exists() {
-                write(&conf, &writer.witness())?;
+                write(&conf, &writer.witness(&sound))?;
             }
+            write(&paths.acl_file(), &users::for_witness(&mounted, &passwords))?;
             ("sentinel", conf)
         } else {
-            write(&paths.acl_file(), &passwords.acl_file(mounted.users.as_deref()))?;
+            write(&paths.acl_file(), &users::for_server(&mounted, &passwords))?;
             write(&paths.server_conf(), &writer.server(&sound))?;
             ("server", paths.server_conf())
         };
         self.server = Some(spawn(mode, &conf, &data)?);
-        self.is_told = false;
+        (self.is_told, self.waiting_since) = (false, None);
         self.started = base::clock::monotonic();
         self.number += 1;
         let (values, number) = (sound.values, self.number);
         let mounted = Arc::new(mounted);
-        board.start(Started { mounted, passwords, host, is_witness, is_empty, values, number });
+        board.start(Started {
+            mounted,
+            passwords,
+            host,
+            is_witness,
+            is_empty,
+            was_primary,
+            values,
+            number,
+        });
         Ok(())
     }
 
@@ -274,10 +278,36 @@ impl Keeper<'_> {
         match left {
             // Whoever was the primary, and has saved nothing, must not empty its replicas.
             Some(left) if !left::is_empty(&paths.data()) && !left.is_of_another() => {
+                if let Some(primary) = &left.follows {
+                    self.await_primary(mounted, passwords, primary)?;
+                }
                 Ok(Stand { watches: left.watches, follows: left.follows, ..Stand::default() })
             }
             _ => self.stand_of_newcomer(mounted, passwords, host, is_witness),
         }
+    }
+
+    /// Returns the reason while this replica should wait for `primary`; see [`boot::awaits_primary`].
+    fn await_primary(
+        &mut self,
+        mounted: &Mounted,
+        passwords: &Passwords,
+        primary: &HostPort,
+    ) -> Result<(), String> {
+        let (servers, own) = (&mounted.facts.servers, &self.agent.options.pod);
+        let now = base::clock::monotonic();
+        let is_late = now.since(*self.waiting_since.get_or_insert(now)) >= PRIMARY_WAIT_MAX;
+        let is_primary = |peer: &&Peer| peer.host.eq_ignore_ascii_case(&primary.host);
+        let Some(peer) = servers.iter().find(is_primary).filter(|_| !is_late) else {
+            return Ok(());
+        };
+        let reach = Reach::new(mounted, passwords, &self.agent.paths);
+        let others = servers.iter().filter(|peer| peer.name != *own);
+        if boot::awaits_primary(&peer.name, &others::ask(others, &mounted.facts.name, &reach)) {
+            let name = &peer.name;
+            return Err(format!("the previous primary {name} may have the newest data"));
+        }
+        Ok(())
     }
 
     /// What a pod without data starts as.
@@ -296,7 +326,9 @@ impl Keeper<'_> {
             is_empty: left::is_empty(&paths.data()),
             is_witness,
         };
-        let said = others::ask(mounted, &reach, &own);
+        let members = mounted.facts.servers.iter().chain(&mounted.facts.witnesses);
+        let members = members.filter(|peer| peer.name != own.name);
+        let said = others::ask(members, &mounted.facts.name, &reach);
         let decision = boot::decide(&own, &mounted.facts, others::past(self.agent, mounted), &said);
         let now = base::clock::monotonic();
         if decision != Decision::Resign {
@@ -324,9 +356,26 @@ impl Keeper<'_> {
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<(), String> {
-    file::replace(path, text.as_bytes())
-        .map_err(|error| format!("cannot write {}: {}", path.display(), base::reason(&error)))
+/// The passwords that a server starts with.
+fn initial_passwords(agent: &Agent, mounted: &Mounted, left: Option<&Left>) -> Passwords {
+    let passwords = match left {
+        // Its `masterauth` was the password of another group.
+        Some(left) if left.is_of_another() => {
+            Passwords::new(&left.asked, &left.asked, &mounted.password)
+        }
+        Some(left) => Passwords::new(&left.asked, &left.shown, &mounted.password),
+        None => {
+            let reach = Reach::new(mounted, &Passwords::default(), &agent.paths);
+            let others = match &mounted.former_password {
+                Some(former) => former,
+                // The group has had no password, and requires one as soon as all pods have it.
+                None if others::is_open(mounted, &reach, &agent.options.pod) => "",
+                None => &mounted.password,
+            };
+            Passwords::new(others, others, &mounted.password)
+        }
+    };
+    passwords.with_internal(mounted.internal_password.as_ref())
 }
 
 /// The program that lies beside this one, or else the first one in PATH.

@@ -8,9 +8,10 @@
 //! themselves by a name that nobody can look up ([`alias`]).
 
 use super::Agent;
-use super::boot::{self, Newcomer};
+use super::boot;
 use super::files::Mounted;
 use super::left::Left;
+use super::passwords::Credentials;
 use super::reach::{Reach, refusal};
 use super::sentinels::Sentinels;
 use super::written::Stand;
@@ -103,6 +104,9 @@ fn target(agent: &Agent, mounted: &Mounted, upstream: &Upstream) -> Result<Targe
         }
         None => String::new(),
     };
+    if let Some(address) = upstream.addresses.first().filter(|_| upstream.is_direct) {
+        return Ok(Target { primary: Login::default().take_address(address)?, password });
+    }
     let way = Reach::new(mounted, &agent.board.passwords(), &agent.paths).way(&password)?;
     let mut why = String::new();
     for address in &upstream.addresses {
@@ -150,8 +154,8 @@ fn join(agent: &Agent, mounted: &Mounted, host: &str) -> Result<(), String> {
     }
     let reach = Reach::new(mounted, &agent.board.passwords(), &agent.paths);
     let address = reach.server_at(host);
-    let own = Newcomer { name: pod, address: address.clone(), is_empty: false, is_witness: false };
-    let said = others::ask(mounted, &reach, &own);
+    let members = facts.servers.iter().chain(&facts.witnesses).filter(|peer| peer.name != pod);
+    let said = others::ask(members, &facts.name, &reach);
     let primary = if let Some(primary) = boot::named(&said) {
         primary.clone()
     } else {
@@ -159,8 +163,9 @@ fn join(agent: &Agent, mounted: &Mounted, host: &str) -> Result<(), String> {
         address.clone()
     };
     let mut server = own_server(agent, mounted)?;
-    let password = agent.board.passwords().shown;
-    say(&mut server, &["CONFIG", "SET", "masterauth", &password, "replica-announce-ip", host])?;
+    let Credentials { user, password } = agent.board.passwords().peer_login(facts);
+    say(&mut server, &["CONFIG", "SET", "masteruser", user, "masterauth", &password])?;
+    say(&mut server, &["CONFIG", "SET", "replica-announce-ip", host])?;
     let port = primary.port.to_string();
     if primary == address {
         super::tell("this group follows no other any more: leading it");
@@ -174,7 +179,10 @@ fn join(agent: &Agent, mounted: &Mounted, host: &str) -> Result<(), String> {
     let quorum = facts.quorum.max(1).to_string();
     say(&mut sentinel, &["SENTINEL", "MONITOR", &facts.name, &primary.host, &port, &quorum])?;
     if !password.is_empty() {
-        say(&mut sentinel, &["SENTINEL", "SET", &facts.name, "auth-pass", &password])?;
+        say(
+            &mut sentinel,
+            &["SENTINEL", "SET", &facts.name, "auth-user", user, "auth-pass", &password],
+        )?;
     }
     for (name, value) in Sentinels::read(facts).settings {
         let mut words = vec!["SENTINEL", "SET", &facts.name, &name];

@@ -2,11 +2,12 @@
 
 use super::files::Mounted;
 use super::options::Options;
-use super::passwords::Passwords;
+use super::passwords::{Credentials, Passwords};
 use super::paths::Paths;
 use super::sentinels::Sentinels;
 use super::settings::Sound;
 use super::upstream::alias;
+use super::{forwarding, left};
 use crate::facts::SENTINEL_PORT;
 use base::HostPort;
 
@@ -24,6 +25,8 @@ pub(super) struct Stand {
     pub(super) epoch: Option<u64>,
     /// The password of the primary, if that is of another group.
     pub(super) password: Option<String>,
+    /// The server was the primary when it last ran, so the Service may still route clients to it.
+    pub(super) was_primary: bool,
 }
 
 /// Everything that the files follow from.
@@ -59,12 +62,22 @@ impl Writer<'_> {
         if !self.passwords.asked.is_empty() {
             lines.add(&["requirepass", &self.passwords.asked]);
         }
-        let (password, known_as) = match &self.stand.password {
-            Some(password) => (password, alias(&self.options.pod)),
-            None => (&self.passwords.shown, self.host.to_owned()),
+        let (login, known_as) = match self.stand.password.clone() {
+            Some(password) => (Credentials { user: "", password }, alias(&self.options.pod)),
+            None => (self.passwords.peer_login(facts), self.host.to_owned()),
         };
-        if !password.is_empty() {
-            lines.add(&["masterauth", password]);
+        for (name, value) in [("masteruser", login.user), ("masterauth", &login.password)] {
+            if !value.is_empty() {
+                lines.add(&[name, value]);
+            }
+        }
+        if self.stand.was_primary {
+            for name in forwarding::SETTINGS {
+                lines.add(&[name, "yes"]);
+            }
+        }
+        if let Some(name) = left::append_file_name(self.paths, &sound.values) {
+            lines.add(&["appendfilename", &name]);
         }
         lines.add(&["replica-announce-ip", &known_as]);
         if facts.is_sharded {
@@ -85,14 +98,15 @@ impl Writer<'_> {
     }
 
     /// The file of a sentinel without data.
-    pub(super) fn witness(&self) -> String {
-        let mut lines = Lines(HEAD.to_owned());
+    pub(super) fn witness(&self, sound: &Sound) -> String {
+        let mut lines = Lines(format!("{HEAD}sentinel-open-discovery yes\n"));
+        // Clients reach any sentinel of the group, so a witness is protected like the embedded ones.
+        for line in sound.text.lines().filter(|line| applies_to_witness(line)) {
+            lines.0.extend([line, "\n"]);
+        }
         self.common(&mut lines, SENTINEL_PORT);
         lines.add(&["protected-mode", "no"]);
-        if self.mounted.facts.tls.is_some() {
-            // As the sentinels of servers have it: clients ask any of them.
-            lines.add(&["tls-auth-clients", "optional"]);
-        }
+        lines.add(&["aclfile", &self.paths.acl_file().to_string_lossy()]);
         self.sentinel(&mut lines);
         lines.0
     }
@@ -132,8 +146,11 @@ impl Writer<'_> {
         let Some(HostPort { host, port }) = &self.stand.watches else { return };
         let quorum = facts.quorum.max(1).to_string();
         lines.add(&["sentinel", "monitor", name, host, &port.to_string(), &quorum]);
-        if !self.passwords.shown.is_empty() {
-            lines.add(&["sentinel", "auth-pass", name, &self.passwords.shown]);
+        let login = self.passwords.peer_login(facts);
+        for (option, value) in [("auth-user", login.user), ("auth-pass", &login.password)] {
+            if !value.is_empty() {
+                lines.add(&["sentinel", option, name, value]);
+            }
         }
         for (option, value) in Sentinels::read(facts).settings {
             let mut words = vec!["sentinel", &option, name];
@@ -155,6 +172,12 @@ impl Writer<'_> {
     }
 }
 
+/// Whether a line of the settings configures a witness as well.
+pub(super) fn applies_to_witness(line: &str) -> bool {
+    let line = line.trim().to_ascii_lowercase();
+    line.starts_with("tls-") || line.starts_with("sentinel-open-discovery")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -171,6 +194,7 @@ mod tests {
             pod: "db-0".to_owned(),
             ip: Some([10, 0, 0, 7].into()),
             namespace: None,
+            memory_limit: None,
         }
     }
 
@@ -180,8 +204,7 @@ mod tests {
             facts,
             settings: "port 1\nmaxmemory 1gb\nnonsense\n".to_owned(),
             password: "a \"b".to_owned(),
-            former_password: None,
-            users: None,
+            ..Mounted::default()
         };
         let passwords = Passwords::new("old", "old", &mounted.password);
         let writer = Writer {
@@ -254,6 +277,7 @@ mod tests {
         assert!(settings.cluster_enabled.get() && loaded.sentinel.is_empty());
         assert_eq!((settings.port.get(), settings.tls_port.get()), (0, 6379));
         assert_eq!(settings.cluster_announce_ip.string(), "10.0.0.7");
+        assert_eq!(settings.cluster_preferred_endpoint_type.get(), conf::EndpointType::Hostname);
         assert_eq!(OsString::from(settings.tls_key_file.string()), "/etc/redoubt/tls/tls.key");
     }
 
@@ -272,7 +296,7 @@ mod tests {
             stand: &Stand::default(),
         };
         let asks = "tls-auth-clients optional\n";
-        let servers = Sound::read(&mounted).text;
-        assert!(servers.contains(asks) && writer.witness().contains(asks));
+        let sound = Sound::read(&mounted);
+        assert!(sound.text.contains(asks) && writer.witness(&sound).contains(asks));
     }
 }

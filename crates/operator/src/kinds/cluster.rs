@@ -1,146 +1,175 @@
-//! `RedoubtCluster`, our own kind: what it leaves out is safe.
+//! `RedoubtCluster`, the native kind. Its defaults are the safe ones.
 
+use super::api::{self, Reclaim, Spec};
 use super::fields::Fields;
-use super::{Refused, backups, claims, exporter, scheduling, settings, sizes};
+use super::settings::{self, Settings};
+use super::{Refused, backups, claims, exporter};
 use crate::facts::Upstream;
-use crate::group::{Group, Naming, Owner, SecretKey, Shape, Tls};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
-use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use crate::group::{
+    Group, Naming, Owner, Policy, SERVER_CONTAINER, SecretKey, Shape, Tls, Users, sizes,
+};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
+use serde_json::Value;
 use wireclient::Login;
 
 pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> {
-    let servers = fields.count("servers")?.unwrap_or(3);
-    let shards = fields.count("shards")?.unwrap_or(1);
-    let settings = settings::take(fields, "settings")?;
-    let forwards =
-        settings.iter().any(|setting| setting.0 == "cluster-forward" && setting.1 == "yes");
-    let follows = upstream(fields)?;
-    let shape = match shards {
-        _ if servers == 0 => return Err(fields.refused("servers", "has to be 1 at least")),
-        0 | 2 => {
-            return Err(
-                fields.refused("shards", "has to be 1, or 3 at least: two have no majority")
-            );
-        }
-        // Nobody is elected there.
-        1 if follows.is_some() => Shape::Replicated { servers, witnesses: 0 },
-        1 => Shape::replicated(servers, 0),
-        _ => Shape::Sharded { shards, replicas: servers - 1, forwards },
-    };
-    let template: PodTemplateSpec = fields.part("podTemplate")?.unwrap_or_default();
-    let metadata = template.metadata.unwrap_or_default();
-    let mut pod = template.spec.unwrap_or_default();
-    scheduling::take(fields, "", &mut pod)?;
+    let mut spec: Spec = fields.whole()?;
+    let settings = read_settings(fields, "settings", spec.settings.as_ref())?;
+    let sentinel_settings =
+        read_settings(fields, "sentinelSettings", spec.sentinel_settings.as_ref())?;
+    let metadata = spec.pod_template.as_ref().and_then(|template| template.metadata.clone());
+    let metadata = metadata.unwrap_or_default();
+    let pod = pod(&mut spec);
+    let service = spec.service.take().unwrap_or_default();
     let mut group = Group {
         sentinel_service: format!("{}-sentinel", owner.name),
         naming: Naming::Own,
-        shape,
+        shape: shape(fields, &spec, &settings)?,
         settings,
-        sentinel_settings: settings::take(fields, "sentinelSettings")?,
-        image: fields.text("image")?,
-        image_pull_policy: fields.text("imagePullPolicy")?,
-        resources: fields.part("resources")?.unwrap_or_default(),
+        sentinel_settings: settings::for_sentinels(fields, "sentinelSettings", sentinel_settings)?,
+        image: given(spec.image),
+        image_pull_policy: given(spec.image_pull_policy),
+        resources: spec.resources.unwrap_or_default(),
+        policy: policy(spec.network_policy.unwrap_or_default(), &pod),
         pod,
         pod_labels: metadata.labels.unwrap_or_default(),
         pod_annotations: metadata.annotations.unwrap_or_default(),
-        claim: claim(fields)?,
-        deletes_claims: reclaims(fields)?,
-        exporter: exporter::take(fields, "exporter", "metrics")?,
-        password: password(fields, &owner)?,
-        users: users(fields)?,
-        tls: tls(fields, &owner)?,
-        follows,
-        restore: backups::take_restore(fields, &owner)?,
-        backups: backups::take(fields, &owner)?,
-        clients: clients(fields)?,
-        service_type: fields.text("service.type")?,
-        service_annotations: fields.part("service.annotations")?.unwrap_or_default(),
-        is_stopped: fields.flag("stopped")?.unwrap_or(false),
+        deletes_claims: spec
+            .storage
+            .as_ref()
+            .is_some_and(|storage| storage.reclaim == Some(Reclaim::Delete)),
+        claim: spec.storage.map(|storage| claim(fields, storage)).transpose()?,
+        exporter: spec.exporter.and_then(|exporter| exporter::container(exporter, "metrics")),
+        password: password(spec.password.unwrap_or_default(), &owner),
+        users: spec.users.map(|api::Users { secret, key }| {
+            Users::Secret(secret_key(api::SecretKey { secret, key }, "users.acl"))
+        }),
+        tls: tls(spec.tls.unwrap_or_default(), &owner),
+        follows: spec.replica_of.map(|other| upstream(fields, other)).transpose()?,
+        restore: spec
+            .restore
+            .map(|restore| backups::restore(fields, restore, &owner))
+            .transpose()?,
+        backups: spec.backup.map(|backup| backups::backups(fields, backup, &owner)).transpose()?,
+        service_type: service.kind,
+        service_annotations: service.annotations.unwrap_or_default(),
+        is_stopped: spec.stopped.unwrap_or(false),
         owner,
         ..Group::default()
     };
-    if group.follows.is_some() && group.is_sharded() {
-        let reason = "a group with shards is a Redis Cluster, which cannot follow another one";
-        return Err(fields.refused("replicaOf", reason));
-    }
-    leave_room(&mut group);
+    add_defaults(&mut group);
     Ok(group)
 }
 
-/// A server that may use 8 GiB keeps 6 GiB of data: buffers need room, too, and the kernel kills whoever exceeds his limit.
-fn leave_room(group: &mut Group) {
-    let limit = group.resources.limits.as_ref().and_then(|limits| limits.get("memory"));
-    let bytes = limit.and_then(|limit| sizes::of_quantity(&limit.0));
-    if let Some(bytes) =
-        bytes.filter(|_| !group.settings.iter().any(|(name, _)| name == "maxmemory"))
-    {
-        group.settings.insert(0, ("maxmemory".into(), (bytes / 4 * 3).to_string()));
+/// An empty string, as templates produce it, means that the field is not set.
+pub(super) fn given(text: Option<String>) -> Option<String> {
+    text.filter(|text| !text.is_empty())
+}
+
+/// A key of an existing secret.
+pub(super) fn secret_key(source: api::SecretKey, default_key: &str) -> SecretKey {
+    let key = given(source.key).unwrap_or_else(|| default_key.into());
+    SecretKey { secret: source.secret, key, is_made: false }
+}
+
+fn read_settings(
+    fields: &mut Fields,
+    path: &str,
+    value: Option<&Value>,
+) -> Result<Settings, Refused> {
+    value.map_or(Ok(Settings::new()), |value| settings::of_value(fields, path, value))
+}
+
+fn shape(fields: &Fields, spec: &Spec, settings: &Settings) -> Result<Shape, Refused> {
+    let forwards = settings.iter().any(|(name, value)| name == "cluster-forward" && value == "yes");
+    match (spec.servers.unwrap_or(3), spec.shards.unwrap_or(1), spec.replica_of.is_some()) {
+        (0, ..) => Err(fields.refused("servers", "must be at least 1")),
+        (_, 0 | 2, _) => Err(fields
+            .refused("shards", "must be 1 or at least 3, because two shards have no majority")),
+        // A group that follows another holds no elections.
+        (servers, 1, true) => Ok(Shape::Replicated { servers, witnesses: 0 }),
+        (servers, 1, false) => Ok(Shape::replicated(servers, 0)),
+        (.., true) => Err(fields.refused("replicaOf", "is not supported for a group with shards")),
+        (servers, shards, false) => Ok(Shape::Sharded { shards, replicas: servers - 1, forwards }),
     }
 }
 
-fn claim(fields: &mut Fields) -> Result<Option<PersistentVolumeClaim>, Refused> {
-    let Some(size) = fields.text("storage.size")? else { return Ok(None) };
-    if sizes::of_quantity(&size).is_none() {
-        return Err(fields.refused("storage.size", format!("`{size}` is no size such as 10Gi")));
+/// The spec of `podTemplate`, overridden by the top-level fields.
+fn pod(spec: &mut Spec) -> PodSpec {
+    let pod = spec.pod_template.take().and_then(|template| template.spec).unwrap_or_default();
+    PodSpec {
+        affinity: spec.affinity.take().or(pod.affinity),
+        tolerations: spec.tolerations.take().or(pod.tolerations),
+        node_selector: spec.node_selector.take().or(pod.node_selector),
+        topology_spread_constraints: spec
+            .topology_spread_constraints
+            .take()
+            .or(pod.topology_spread_constraints),
+        priority_class_name: given(spec.priority_class_name.take()).or(pod.priority_class_name),
+        service_account_name: given(spec.service_account_name.take()).or(pod.service_account_name),
+        image_pull_secrets: spec.image_pull_secrets.take().or(pod.image_pull_secrets),
+        ..pod
     }
-    let class = fields.text("storage.storageClassName")?;
-    Ok(Some(claims::of_size(size, class)))
 }
 
-fn reclaims(fields: &mut Fields) -> Result<bool, Refused> {
-    match fields.text("storage.reclaim")?.as_deref() {
-        None | Some("Retain") => Ok(false),
-        Some("Delete") => Ok(true),
-        Some(_) => Err(fields.refused("storage.reclaim", "has to be Retain or Delete")),
+/// A volume enables the append-only file. A quarter of the memory limit is left for buffers.
+fn add_defaults(group: &mut Group) {
+    let maxmemory = group.memory_limit(0).map(|bytes| ("maxmemory", (bytes / 4 * 3).to_string()));
+    let appendonly = group.claim.as_ref().map(|_| ("appendonly", "yes".to_owned()));
+    for (name, value) in maxmemory.into_iter().chain(appendonly) {
+        if !settings::has(&group.settings, name) {
+            group.settings.insert(0, (name.to_owned(), value));
+        }
     }
 }
 
-/// There is a password unless the manifest says that there is none.
-fn password(fields: &mut Fields, owner: &Owner) -> Result<Option<SecretKey>, Refused> {
-    let named = fields.text("password.secret")?;
-    let key = fields.text("password.key")?.unwrap_or_else(|| "password".into());
-    let is_wanted = fields.flag("password.enabled")?.unwrap_or(true);
-    let is_made = named.is_none();
-    let secret = named.unwrap_or_else(|| format!("{}-password", owner.name));
-    Ok(is_wanted.then_some(SecretKey { secret, key, is_made }))
-}
-
-fn users(fields: &mut Fields) -> Result<Option<SecretKey>, Refused> {
-    let key = fields.text("users.key")?.unwrap_or_else(|| "users.acl".into());
-    let secret = fields.text("users.secret")?;
-    Ok(secret.map(|secret| SecretKey { secret, key, is_made: false }))
-}
-
-/// The group that this one follows.
-fn upstream(fields: &mut Fields) -> Result<Option<Upstream>, Refused> {
-    if !fields.has("replicaOf") {
-        return Ok(None);
+fn claim(fields: &Fields, storage: api::Storage) -> Result<PersistentVolumeClaim, Refused> {
+    if sizes::of_quantity(&storage.size).is_none() {
+        let reason = format!("`{}` is not a size such as 10Gi", storage.size);
+        return Err(fields.refused("storage.size", reason));
     }
-    let addresses: Vec<String> = fields.part("replicaOf.addresses")?.unwrap_or_default();
+    Ok(claims::of_size(storage.size, given(storage.storage_class_name)))
+}
+
+fn password(password: api::Password, owner: &Owner) -> Option<SecretKey> {
+    let named = given(password.secret);
+    (password.enabled != Some(false)).then(|| SecretKey {
+        is_made: named.is_none(),
+        secret: named.unwrap_or_else(|| format!("{}-password", owner.name)),
+        key: given(password.key).unwrap_or_else(|| "password".into()),
+    })
+}
+
+fn upstream(fields: &Fields, other: api::ReplicaOf) -> Result<Upstream, Refused> {
     let is_address =
         |word: &String| !word.contains('/') && Login::default().take_address(word).is_ok();
-    if addresses.is_empty() || !addresses.iter().all(is_address) {
-        let reason = "has to name servers or sentinels of the other group, as HOST:PORT";
+    if other.addresses.is_empty() || !other.addresses.iter().all(is_address) {
+        let reason = "must list servers or sentinels of the other group, as HOST:PORT";
         return Err(fields.refused("replicaOf.addresses", reason));
     }
-    let secret = fields.text("replicaOf.password.secret")?;
-    let key = fields.text("replicaOf.password.key")?.unwrap_or_else(|| "password".into());
-    let password = secret.map(|secret| (secret, key));
-    Ok(Some(Upstream { addresses, name: fields.text("replicaOf.masterName")?, password }))
+    let password = other.password.map(|password| secret_key(password, "password"));
+    Ok(Upstream {
+        addresses: other.addresses,
+        name: given(other.master_name),
+        password: password.map(|password| (password.secret, password.key)),
+        is_direct: false,
+    })
 }
 
-/// Who may reach the ports for clients, if the network is to know.
-fn clients(fields: &mut Fields) -> Result<Option<Vec<NetworkPolicyPeer>>, Refused> {
-    let peers = fields.part("networkPolicy.from")?.unwrap_or_default();
-    let is_wanted = fields.flag("networkPolicy.enabled")?.unwrap_or(false);
-    Ok(is_wanted.then_some(peers))
+fn policy(policy: api::NetworkPolicy, pod: &PodSpec) -> Option<Policy> {
+    // The operator does not know which connections the user's containers make.
+    let mut containers = pod.containers.iter().chain(pod.init_containers.iter().flatten());
+    let has_egress =
+        policy.egress.unwrap_or_else(|| containers.all(|one| one.name == SERVER_CONTAINER));
+    let clients = policy.from.unwrap_or_default();
+    (policy.enabled == Some(true)).then_some(Policy { clients, has_egress })
 }
 
-fn tls(fields: &mut Fields, owner: &Owner) -> Result<Option<Tls>, Refused> {
-    let named = fields.text("tls.secret")?;
-    let is_wanted = fields.flag("tls.enabled")?.unwrap_or(named.is_some());
-    let is_made = named.is_none();
-    let secret = named.unwrap_or_else(|| format!("{}-tls", owner.name));
-    let keys = ["tls.crt", "tls.key", "ca.crt"].map(str::to_owned);
-    Ok(is_wanted.then_some(Tls { secret, keys, is_made }))
+fn tls(tls: api::Tls, owner: &Owner) -> Option<Tls> {
+    let named = given(tls.secret);
+    tls.enabled.unwrap_or(named.is_some()).then(|| Tls {
+        is_made: named.is_none(),
+        secret: named.unwrap_or_else(|| format!("{}-tls", owner.name)),
+        keys: ["tls.crt", "tls.key", "ca.crt"].map(str::to_owned),
+    })
 }

@@ -18,6 +18,8 @@ struct Outline {
     short: &'static [&'static str],
     columns: &'static [Column],
     spec: Value,
+    /// The schema of the status; without one, any fields are allowed.
+    status: Option<Value>,
     /// Rules for the whole object, each with its message.
     rules: Vec<(&'static str, &'static str)>,
     /// `kubectl scale` changes the number at this path; the status says how many there are, and which pods they are.
@@ -96,7 +98,8 @@ fn column(column: &Column) -> Value {
 }
 
 fn schema(outline: &Outline) -> Value {
-    let named = ("size(self.metadata.name) <= 48", "the name may have 48 letters at most");
+    let named =
+        ("size(self.metadata.name) <= 48", "the name must not be longer than 48 characters");
     let rules = outline.rules.iter().chain([&named]);
     let rules: Vec<Value> =
         rules.map(|(rule, message)| json!({ "rule": rule, "message": message })).collect();
@@ -109,13 +112,14 @@ fn schema(outline: &Outline) -> Value {
     }
     json!({
         "type": "object",
+        "description": "A highly available group of Redoubt servers, or a part of its configuration.",
         "required": required,
         "properties": {
             "apiVersion": { "type": "string" },
             "kind": { "type": "string" },
             "metadata": { "type": "object" },
             "spec": spec,
-            "status": { "type": "object", "x-kubernetes-preserve-unknown-fields": true },
+            "status": outline.status.clone().unwrap_or_else(|| super::schema::open("The observed state.", [])),
         },
         "x-kubernetes-validations": rules,
     })

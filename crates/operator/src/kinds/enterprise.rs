@@ -5,8 +5,8 @@
 //! cluster's manifest counts what says how its pods and volumes are.
 
 use super::fields::Fields;
-use super::{Beside, ENTERPRISE, Refused, claims, sizes};
-use crate::group::{Group, Naming, Owner, SecretKey, Shape, Tls};
+use super::{Beside, ENTERPRISE, Refused, claims};
+use crate::group::{Group, Naming, Owner, SecretKey, Shape, Tls, sizes};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::core::DynamicObject;
@@ -16,12 +16,27 @@ use std::collections::BTreeMap;
 const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
 /// What these fields promise is kept by nobody here, and clients would take the database for what it is not.
-const NEEDED: [(&str, &str); 5] = [
+const NEEDED: [(&str, &str); 6] = [
+    ("backup", "scheduled backups are not supported here; use a RedoubtCluster with `backup`"),
     ("replicaSources", "following another database is not served"),
     ("activeActive", "active-active databases are not served"),
     ("rolesPermissions", "roles are not served; RedoubtCluster takes users"),
     ("clientAuthenticationCertificates", "clients' certificates are not asked for"),
     ("memcachedSaslSecretName", "memcached is not served"),
+];
+
+/// Fields of a cluster that protect only its management console and API, which do not exist here.
+const CONSOLE: [&str; 10] = [
+    "certificates.apiCertificateSecretName",
+    "certificates.cmCertificateSecretName",
+    "certificates.metricsExporterCertificateSecretName",
+    "clusterCredentialSecretName",
+    "clusterCredentialSecretRole",
+    "clusterCredentialSecretType",
+    "encryptPkeys",
+    "ldap",
+    "licenseSecretName",
+    "vaultCASecret",
 ];
 
 pub(super) fn read(fields: &mut Fields, owner: Owner, beside: &Beside) -> Result<Group, Refused> {
@@ -57,6 +72,7 @@ pub(super) fn read(fields: &mut Fields, owner: Owner, beside: &Beside) -> Result
     };
     fields.agrees("databaseServicePort", group.port);
     fields.agrees("resp3", true);
+    fields.agrees("dataInternodeEncryption", group.tls.is_some());
     for module in fields.part::<Vec<BTreeMap<String, Value>>>("modulesList")?.unwrap_or_default() {
         let name = module.get("name").and_then(Value::as_str).unwrap_or_default();
         fields.unserved(&format!("modulesList.{name}"));
@@ -180,13 +196,18 @@ fn of_cluster(cluster: &DynamicObject, group: &mut Group, memory: u64) -> Result
     fields.take("nodes");
     fields.take("redisEnterpriseNodeResources");
     fields.agrees("uiServiceType", "ClusterIP");
-    group.unserved.extend(fields.left());
-    Ok(())
+    fields.agrees("dataInternodeEncryption", group.tls.is_some());
+    for path in CONSOLE {
+        if fields.take(path).is_some() {
+            fields.unserved(path);
+        }
+    }
+    fields.finish(group)
 }
 
 /// Five times the memory, as Redis Enterprise advises for its nodes, and no more than a node had.
 fn claim(fields: &mut Fields, memory: u64) -> Result<Option<PersistentVolumeClaim>, Refused> {
-    let is_wanted = fields.flag("persistentSpec.enabled")?.unwrap_or(false);
+    let is_wanted = fields.flag("persistentSpec.enabled")?.unwrap_or(true);
     let class = fields.text("persistentSpec.storageClassName")?;
     let mut size = (memory * 5).div_ceil(GIB);
     if let Some(text) = fields.text("persistentSpec.volumeSize")? {

@@ -1,6 +1,7 @@
 //! The exporter beside each server: run as the manifest names it, told where its server is.
 
 use super::Refused;
+use super::api::Exporter;
 use super::fields::Fields;
 use k8s_openapi::api::core::v1::{Container, ContainerPort, EnvVar};
 
@@ -14,29 +15,39 @@ pub(super) fn take(
     port_name: &str,
 ) -> Result<Option<Container>, Refused> {
     let at = |name: &str| format!("{path}.{name}");
-    let is_wanted = fields.flag(&at("enabled"))?.unwrap_or(false);
-    let port = fields.count(&at("port"))?;
-    let mut env: Vec<EnvVar> = fields.part(&at("env"))?.unwrap_or_default();
-    if let Some(port) = port.filter(|port| *port != PORT) {
-        let name = "REDIS_EXPORTER_WEB_LISTEN_ADDRESS".to_owned();
-        env.push(EnvVar { name, value: Some(format!(":{port}")), ..EnvVar::default() });
-    }
-    let listens = ContainerPort {
-        name: Some(port_name.to_owned()),
-        container_port: port.unwrap_or(PORT).into(),
-        ..ContainerPort::default()
-    };
     let security = fields.part(&at("securityContext"))?;
-    let container = Container {
-        name: "redis-exporter".into(),
+    let exporter = Exporter {
+        enabled: fields.flag(&at("enabled"))?,
+        port: fields.count(&at("port"))?,
         image: fields.text(&at("image"))?,
         image_pull_policy: fields.text(&at("imagePullPolicy"))?,
         args: fields.part(&at("args"))?,
-        env: Some(env),
+        env: fields.part(&at("env"))?,
         resources: fields.part(&at("resources"))?,
         security_context: fields.part(&at("containerSecurityContext"))?.or(security),
+    };
+    Ok(container(exporter, port_name))
+}
+
+/// The container of an exporter, if it is enabled.
+pub(super) fn container(exporter: Exporter, port_name: &str) -> Option<Container> {
+    let mut env = exporter.env.unwrap_or_default();
+    let port = exporter.port.unwrap_or(PORT);
+    if port != PORT {
+        let name = "REDIS_EXPORTER_WEB_LISTEN_ADDRESS".to_owned();
+        env.push(EnvVar { name, value: Some(format!(":{port}")), ..EnvVar::default() });
+    }
+    let name = Some(port_name.to_owned());
+    let listens = ContainerPort { name, container_port: port.into(), ..ContainerPort::default() };
+    (exporter.enabled == Some(true)).then(|| Container {
+        name: "redis-exporter".into(),
+        image: exporter.image.filter(|image| !image.is_empty()),
+        image_pull_policy: exporter.image_pull_policy,
+        args: exporter.args,
+        env: Some(env),
+        resources: exporter.resources,
+        security_context: exporter.security_context,
         ports: Some(vec![listens]),
         ..Container::default()
-    };
-    Ok(is_wanted.then_some(container))
+    })
 }

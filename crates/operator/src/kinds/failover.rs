@@ -1,9 +1,10 @@
 //! `RedisFailover` of spotahome's operator: a primary, its replicas, and sentinels.
 
 use super::fields::Fields;
-use super::{Refused, exporter, scheduling, settings};
-use crate::facts::SENTINEL_PORT;
-use crate::group::{Group, Naming, Owner, SecretKey, Shape};
+use super::settings::{self, Settings};
+use super::{Refused, exporter, scheduling};
+use crate::facts::{SENTINEL_PORT, Upstream};
+use crate::group::{Group, Naming, Owner, SecretKey, Shape, Tls};
 use k8s_openapi::api::core::v1::{
     Container, EmptyDirVolumeSource, EnvVar, PersistentVolumeClaim, PodSpec, ResourceRequirements,
     Volume, VolumeMount,
@@ -15,6 +16,11 @@ const SERVERS: u16 = 3;
 const SENTINELS: u16 = 3;
 const EXPORTER_IMAGE: &str = "quay.io/oliver006/redis_exporter:v1.43.0";
 const SENTINEL_EXPORTER_PORT: u16 = 9355;
+/// The settings that spotahome's operator gives every server.
+const DEFAULTS: [(&str, &str); 2] = [("tcp-keepalive", "60"), ("save", "900 1 300 10")];
+/// Its settings for sentinels without a `customConfig`.
+const SENTINEL_DEFAULTS: [(&str, &str); 2] =
+    [("down-after-milliseconds", "5000"), ("failover-timeout", "10000")];
 /// Commands with which agents, sentinels and replicas keep a group together.
 const NEEDED: [&str; 17] = [
     "acl",
@@ -40,21 +46,29 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> 
     let count = |given: Option<u16>, usual: u16| given.filter(|count| *count > 0).unwrap_or(usual);
     let servers = count(fields.count("redis.replicas")?, SERVERS);
     let sentinels = count(fields.count("sentinel.replicas")?, SENTINELS);
-    if fields.has("bootstrapNode") {
-        let reason = "following a server outside is not served; the group would begin empty";
-        return Err(fields.refused("bootstrapNode", reason));
-    }
-    let mut settings = settings::take(fields, "redis.customConfig")?;
+    let mut settings = settings::of_pairs(&DEFAULTS);
     settings.extend(renames(fields)?);
+    settings.extend(command_line(fields, "redis.command")?);
+    let tls = tls(fields, &mut settings)?;
+    settings::set_at_run_time(&mut settings, settings::take(fields, "redis.customConfig")?);
     let password = fields.text("auth.secretPath")?;
+    let follows = bootstrap_node(fields, password.as_ref())?;
+    // Sentinels have no work while the group follows another server.
+    let shape = if follows.is_some() {
+        Shape::Replicated { servers, witnesses: 0 }
+    } else {
+        Shape::replicated(servers, sentinels)
+    };
     let mut group = Group {
         sentinel_service: format!("rfs-{}", owner.name),
         owner,
         naming: Naming::Failover,
-        shape: Shape::replicated(servers, sentinels),
+        shape,
+        tls,
+        follows,
         port: fields.count("redis.port")?.filter(|port| *port > 0).unwrap_or(6379),
         settings,
-        sentinel_settings: settings::take(fields, "sentinel.customConfig")?,
+        sentinel_settings: sentinel_settings(fields)?,
         image: super::image(fields, "redis.image")?,
         image_pull_policy: fields.text("redis.imagePullPolicy")?,
         resources: fields.part("redis.resources")?.unwrap_or_default(),
@@ -78,7 +92,7 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> 
     fields.agrees("redis.storage.keepAfterDeletion", true);
     fields.agrees("redis.disablePodDisruptionBudget", false);
     fields.agrees("sentinel.disablePodDisruptionBudget", false);
-    if let Some(exporter) = sentinel_exporter(fields)? {
+    if let Some(exporter) = sentinel_exporter(fields, group.tls.is_some())? {
         group.pod.containers.push(exporter.clone());
         group.other_pod.get_or_insert_default().containers.push(exporter);
     }
@@ -86,6 +100,81 @@ pub(super) fn read(fields: &mut Fields, owner: Owner) -> Result<Group, Refused> 
     fields.text("sentinel.imagePullPolicy")?;
     data_in_the_pod(fields, &mut group)?;
     Ok(group)
+}
+
+fn sentinel_settings(fields: &mut Fields) -> Result<Settings, Refused> {
+    let arguments = command_line(fields, "sentinel.command")?;
+    let mut all = settings::for_sentinels(fields, "sentinel.command", arguments)?;
+    let custom = settings::take_for_sentinels(fields, "sentinel.customConfig")?;
+    all.extend(if custom.is_empty() { settings::of_pairs(&SENTINEL_DEFAULTS) } else { custom });
+    Ok(all)
+}
+
+/// The settings in a `command` that runs `redis-server` with the operator's configuration file. Any other command is refused if
+/// it configures the server, because its settings may protect data or access, and is otherwise left as an unsupported field.
+fn command_line(fields: &mut Fields, path: &str) -> Result<Settings, Refused> {
+    const FILES: [&str; 2] = ["/redis/redis.conf", "/redis/sentinel.conf"];
+    let words: Vec<String> = fields.peek(path).unwrap_or_default();
+    let is_server =
+        |program: &str| program.ends_with("redis-server") || program.ends_with("redis-sentinel");
+    let configures =
+        |word: &str| word.starts_with("--") || word.contains(".conf") && !FILES.contains(&word);
+    let arguments = match &words[..] {
+        [program, file, arguments @ ..] if is_server(program) && FILES.contains(&file.as_str()) => {
+            arguments
+        }
+        _ if words.iter().flat_map(|word| word.split_whitespace()).any(configures) => {
+            let reason = "configures the server in a way that the operator cannot read; move the settings to customConfig";
+            return Err(fields.refused(path, reason));
+        }
+        _ => return Ok(Settings::new()),
+    };
+    fields.take(path);
+    let lines = arguments.iter().map(|word| match word.strip_prefix("--") {
+        Some(name) => format!("\n{name}"),
+        None if word.is_empty() => " \"\"".to_owned(),
+        None => format!(" {word}"),
+    });
+    let mut found = settings::of_text(&lines.collect::<String>());
+    found.retain(|(name, value)| name != "sentinel" || !value.is_empty());
+    settings::allowed(fields, path, found)
+}
+
+/// `bootstrapNode`: every server replicates from a server outside the group, with the group's own password.
+fn bootstrap_node(
+    fields: &mut Fields,
+    secret: Option<&String>,
+) -> Result<Option<Upstream>, Refused> {
+    if !fields.has("bootstrapNode") {
+        return Ok(None);
+    }
+    let host = fields.text("bootstrapNode.host")?;
+    let host = host.ok_or_else(|| fields.refused("bootstrapNode.host", "is required"))?;
+    let port = fields.count("bootstrapNode.port")?.unwrap_or(6379);
+    fields.agrees("bootstrapNode.allowSentinels", false);
+    Ok(Some(Upstream {
+        addresses: vec![base::HostPort::new(host, port).to_string()],
+        name: None,
+        password: secret.map(|secret| (secret.clone(), "password".to_owned())),
+        is_direct: true,
+    }))
+}
+
+/// `tls`, as forks of spotahome's operator define it.
+fn tls(fields: &mut Fields, settings: &mut Settings) -> Result<Option<Tls>, Refused> {
+    if !fields.has("tls") || fields.flag("tls.enabled")? == Some(false) {
+        fields.take("tls");
+        return Ok(None);
+    }
+    let path = "tls.certificateSecret.secretName";
+    let reason = "is required: name a secret with tls.crt, tls.key and ca.crt";
+    let secret = fields.text(path)?.ok_or_else(|| fields.refused(path, reason))?;
+    if let Some(policy) = fields.text("tls.authClients")? {
+        let setting = vec![("tls-auth-clients".to_owned(), policy)];
+        settings.extend(settings::allowed(fields, "tls.authClients", setting)?);
+    }
+    let keys = ["tls.crt", "tls.key", "ca.crt"].map(str::to_owned);
+    Ok(Some(Tls { secret, keys, is_made: false }))
 }
 
 /// The pods of servers (`redis`) or of sentinels without data (`sentinel`).
@@ -119,7 +208,7 @@ fn pod(fields: &mut Fields, of: &str) -> Result<PodSpec, Refused> {
 }
 
 /// The exporter that shows what the sentinel of each pod knows.
-fn sentinel_exporter(fields: &mut Fields) -> Result<Option<Container>, Refused> {
+fn sentinel_exporter(fields: &mut Fields, is_tls: bool) -> Result<Option<Container>, Refused> {
     let Some(mut exporter) = exporter::take(fields, "sentinel.exporter", "sentinel-metric")? else {
         return Ok(None);
     };
@@ -128,9 +217,10 @@ fn sentinel_exporter(fields: &mut Fields) -> Result<Option<Container>, Refused> 
     for port in exporter.ports.iter_mut().flatten() {
         port.container_port = SENTINEL_EXPORTER_PORT.into();
     }
+    let scheme = if is_tls { "rediss" } else { "redis" };
     let told = [
         ("REDIS_EXPORTER_WEB_LISTEN_ADDRESS", format!(":{SENTINEL_EXPORTER_PORT}")),
-        ("REDIS_ADDR", format!("redis://127.0.0.1:{SENTINEL_PORT}")),
+        ("REDIS_ADDR", format!("{scheme}://127.0.0.1:{SENTINEL_PORT}")),
     ];
     let told = told.map(|(name, value)| EnvVar {
         name: name.into(),

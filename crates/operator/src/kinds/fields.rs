@@ -2,7 +2,8 @@
 //!
 //! Manifests are read as their authors meant them: `3` and `"3"` are one number, and `yes` is what YAML makes of it.
 
-use super::Refused;
+use super::{Refused, protection};
+use crate::group::Group;
 use kube::core::DynamicObject;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,23 +18,38 @@ pub(super) struct Fields {
     /// Objects of which single fields were asked for.
     opened: BTreeSet<String>,
     unserved: Vec<String>,
+    /// The images that Redoubt's replaces.
+    pub replaced_images: Vec<String>,
+    /// The paths of fields that set a data directory, each with that directory.
+    pub data_directories: Vec<(String, String)>,
 }
 
 impl Fields {
     /// Those of `object`; paths begin with `root`, such as `spec`.
     pub fn of(object: &DynamicObject, root: &str) -> Fields {
         let spec = object.data.get("spec").cloned().unwrap_or_default();
-        Fields { root: root.into(), spec, opened: BTreeSet::new(), unserved: Vec::new() }
+        Fields {
+            root: root.into(),
+            spec,
+            opened: BTreeSet::new(),
+            unserved: Vec::new(),
+            replaced_images: Vec::new(),
+            data_directories: Vec::new(),
+        }
     }
 
     /// The error that a field causes.
     pub fn refused(&self, path: &str, reason: impl Into<String>) -> Refused {
-        Refused { path: format!("{}.{path}", self.root), reason: reason.into() }
+        Refused { path: self.full(path), reason: reason.into() }
+    }
+
+    fn full(&self, path: &str) -> String {
+        format!("{}.{}", self.root, path.trim_start_matches('.')).trim_end_matches('.').to_owned()
     }
 
     /// Tells the user that a field is not served.
     pub fn unserved(&mut self, path: &str) {
-        self.unserved.push(format!("{}.{path}", self.root));
+        self.unserved.push(self.full(path));
     }
 
     /// Takes a field such as `redis.storage`.
@@ -46,6 +62,11 @@ impl Fields {
             (at, name) = (at.get_mut(parent)?, rest);
         }
         at.as_object_mut()?.remove(name).filter(|value| !value.is_null())
+    }
+
+    /// Reads a field without taking it; `None` if it is missing or has another type.
+    pub fn peek<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+        T::deserialize(self.spec.pointer(&format!("/{}", path.replace('.', "/")))?).ok()
     }
 
     /// Whether the field is there.
@@ -92,51 +113,83 @@ impl Fields {
         &mut self,
         path: &str,
     ) -> Result<Option<T>, Refused> {
-        let Some(mut value) = self.take(path) else { return Ok(None) };
+        self.take(path).map(|value| self.parse(path, value)).transpose()
+    }
+
+    /// Takes all fields at once.
+    pub fn whole<T: DeserializeOwned + Serialize>(&mut self) -> Result<T, Refused> {
+        let spec = Some(self.spec.take()).filter(|spec| !spec.is_null());
+        self.parse("", spec.unwrap_or_else(|| Map::new().into()))
+    }
+
+    /// Converts the value of the field at `path`, and reports the fields that `T` lacks.
+    pub fn parse<T: DeserializeOwned + Serialize>(
+        &mut self,
+        path: &str,
+        mut value: Value,
+    ) -> Result<T, Refused> {
         quantities(&mut value);
         let part: T = serde_json::from_value(value.clone())
             .map_err(|error| self.refused(path, error.to_string()))?;
         let understood = serde_json::to_value(&part).unwrap_or_default();
-        self.unknown(path, &value, &understood);
-        Ok(Some(part))
+        self.unknown(path, &value, &understood)?;
+        Ok(part)
     }
 
-    fn unknown(&mut self, path: &str, written: &Value, understood: &Value) {
+    fn unknown(&mut self, path: &str, written: &Value, understood: &Value) -> Result<(), Refused> {
         match (written, understood) {
             (Value::Object(written), Value::Object(understood)) => {
                 for (name, value) in written.iter().filter(|(_, value)| !is_empty(value)) {
                     let path = format!("{path}.{name}");
                     match understood.get(name) {
-                        Some(understood) => self.unknown(&path, value, understood),
-                        None => self.unserved(&path),
+                        Some(understood) => self.unknown(&path, value, understood)?,
+                        None => self.leave(&path, value)?,
                     }
                 }
             }
             (Value::Array(written), Value::Array(understood)) => {
                 for (at, (written, understood)) in written.iter().zip(understood).enumerate() {
-                    self.unknown(&format!("{path}[{at}]"), written, understood);
+                    self.unknown(&format!("{path}[{at}]"), written, understood)?;
                 }
             }
             _ => {}
         }
+        Ok(())
     }
 
-    /// What nobody has taken.
-    pub fn left(mut self) -> Vec<String> {
-        if let Value::Object(spec) = std::mem::take(&mut self.spec) {
-            self.collect("", &spec);
+    /// Reports the remaining fields in `group` as unsupported.
+    ///
+    /// # Errors
+    /// Refuses a remaining field that protects data or access.
+    pub fn finish(mut self, group: &mut Group) -> Result<(), Refused> {
+        if let Value::Object(spec) = self.spec.take() {
+            self.collect("", &spec)?;
         }
-        self.unserved
+        group.unserved.extend(self.unserved);
+        group.replaced_images.extend(self.replaced_images);
+        group.replaced_images.dedup();
+        Ok(())
     }
 
-    fn collect(&mut self, parent: &str, fields: &Map<String, Value>) {
+    fn collect(&mut self, parent: &str, fields: &Map<String, Value>) -> Result<(), Refused> {
         for (name, value) in fields.iter().filter(|(_, value)| !is_empty(value)) {
             let path = if parent.is_empty() { name.clone() } else { format!("{parent}.{name}") };
             match value {
-                Value::Object(fields) if self.opened.contains(&path) => self.collect(&path, fields),
-                _ => self.unserved(&path),
+                Value::Object(fields) if self.opened.contains(&path) => {
+                    self.collect(&path, fields)?;
+                }
+                _ => self.leave(&path, value)?,
             }
         }
+        Ok(())
+    }
+
+    fn leave(&mut self, path: &str, value: &Value) -> Result<(), Refused> {
+        if protection::is_protective_field(path, value) {
+            return Err(self.refused(path, protection::UNSUPPORTED));
+        }
+        self.unserved(path);
+        Ok(())
     }
 }
 

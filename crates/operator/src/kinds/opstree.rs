@@ -2,21 +2,40 @@
 //! `RedisReplication` are.
 
 mod config;
+mod environment;
 mod pods;
 mod sentinels;
 
 use super::fields::Fields;
-use super::{Beside, Refused, exporter};
-use crate::group::{Group, Naming, Owner, SecretKey, Shape, Tls};
+use super::{Beside, Refused, exporter, settings};
+use crate::group::{Group, Labels, Naming, Owner, SecretKey, Shape, Tls, Users};
 pub(super) use config::config_maps;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-pub(super) use sentinels::watches;
+use k8s_openapi::api::core::v1::{KeyToPath, PersistentVolumeClaim};
 
-pub(super) fn read(fields: &mut Fields, owner: Owner, beside: &Beside) -> Result<Group, Refused> {
+/// The settings that `OpsTree`'s image gives a server with a volume.
+const PERSISTENCE: [(&str, &str); 2] = [("save", "900 1 300 10 60 10000"), ("appendonly", "yes")];
+/// The settings that it gives the nodes of a cluster.
+const CLUSTER: [(&str, &str); 2] =
+    [("cluster-node-timeout", "5000"), ("cluster-require-full-coverage", "no")];
+/// Annotations of a manifest that belong to tools, and are not copied to pods.
+const TOOL_ANNOTATIONS: [&str; 6] = [
+    "redoubt.io/",
+    "kubernetes.io/",
+    "opstreelabs.in/",
+    "helm.sh/",
+    "banzaicloud.com/",
+    "argoproj.io/",
+];
+
+pub(super) fn read(
+    fields: &mut Fields,
+    owner: Owner,
+    annotations: &Labels,
+    beside: &Beside,
+) -> Result<Group, Refused> {
     let mut group = Group {
         sentinel_service: format!("{}-sentinel", owner.name),
         naming: Naming::OpsTree,
-        settings: config::take(fields, "redisConfig", beside)?,
         image: super::image(fields, "kubernetesConfig.image")?,
         image_pull_policy: fields.text("kubernetesConfig.imagePullPolicy")?,
         resources: fields.part("kubernetesConfig.resources")?.unwrap_or_default(),
@@ -24,7 +43,8 @@ pub(super) fn read(fields: &mut Fields, owner: Owner, beside: &Beside) -> Result
         service_annotations: fields
             .part("kubernetesConfig.service.annotations")?
             .unwrap_or_default(),
-        claim: claim(fields)?,
+        claim: claim(fields, &owner)?,
+        pod_annotations: pod_annotations(fields, annotations)?,
         deletes_claims: deletes_claims(fields)?,
         exporter: exporter::take(fields, "redisExporter", "redis-exporter")?,
         password: password(fields, "kubernetesConfig.redisSecret")?,
@@ -33,7 +53,18 @@ pub(super) fn read(fields: &mut Fields, owner: Owner, beside: &Beside) -> Result
         owner,
         ..Group::default()
     };
-    group.pod = pods::common(fields)?;
+    if group.claim.is_some() {
+        group.settings.extend(settings::of_pairs(&PERSISTENCE));
+    }
+    if group.owner.kind == "RedisCluster" {
+        group.settings.extend(settings::of_pairs(&CLUSTER));
+    }
+    environment::apply(fields, &mut group)?;
+    if let Some(exporter) = &mut group.exporter {
+        exporter.volume_mounts = fields.peek("storage.volumeMount.mountPath");
+    }
+    group.pod = pods::common(fields, "storage.volumeMount")?;
+    config::take(fields, "redisConfig", beside, &mut group.settings)?;
     match group.owner.kind.as_str() {
         "RedisCluster" => cluster(fields, &mut group, beside)?,
         "Redis" => {
@@ -58,11 +89,16 @@ fn cluster(fields: &mut Fields, group: &mut Group, beside: &Beside) -> Result<()
         return Err(fields.refused("clusterSize", "has to be 3 at least: fewer have no majority"));
     }
     let replicas = followers.div_ceil(leaders);
+    if replicas * leaders != followers {
+        fields.unserved(&format!(
+            "redisFollower.replicas (rounded up to {replicas} for each leader)"
+        ));
+    }
     group.shape = Shape::Sharded { shards: leaders, replicas, forwards: false };
     group.port = fields.count("port")?.unwrap_or(group.port);
     group.resources = fields.part("resources")?.unwrap_or_else(|| group.resources.clone());
-    group.settings.extend(config::take(fields, "redisLeader.redisConfig", beside)?);
-    group.replica_settings = config::take(fields, "redisFollower.redisConfig", beside)?;
+    config::take(fields, "redisLeader.redisConfig", beside, &mut group.settings)?;
+    config::take(fields, "redisFollower.redisConfig", beside, &mut group.replica_settings)?;
     group.pod.host_network = fields.flag("hostNetwork")?.filter(|host| *host);
     let mut followers = group.pod.clone();
     pods::placed(fields, "redisLeader.", &mut group.pod)?;
@@ -75,10 +111,26 @@ fn cluster(fields: &mut Fields, group: &mut Group, beside: &Beside) -> Result<()
     Ok(())
 }
 
-fn claim(fields: &mut Fields) -> Result<Option<PersistentVolumeClaim>, Refused> {
+fn claim(fields: &mut Fields, owner: &Owner) -> Result<Option<PersistentVolumeClaim>, Refused> {
     let claim = fields.part("storage.volumeClaimTemplate")?;
-    let is_wanted = fields.flag("persistenceEnabled")?.unwrap_or(true);
-    Ok(claim.filter(|_| is_wanted))
+    let is_wanted = fields.flag("persistenceEnabled")?;
+    if claim.is_some() && is_wanted.is_none() && owner.kind == "RedisCluster" {
+        fields.unserved(
+            "persistenceEnabled (unset; taken as true because there is a volumeClaimTemplate)",
+        );
+    }
+    Ok(claim.filter(|_| is_wanted != Some(false)))
+}
+
+/// `OpsTree`'s operator copies the annotations of a manifest to its pods.
+fn pod_annotations(fields: &mut Fields, annotations: &Labels) -> Result<Labels, Refused> {
+    let ignored: Vec<String> =
+        fields.part("kubernetesConfig.ignoreAnnotations")?.unwrap_or_default();
+    let mut annotations = annotations.clone();
+    annotations.retain(|name, _| {
+        !ignored.contains(name) && !TOOL_ANNOTATIONS.iter().any(|domain| name.contains(domain))
+    });
+    Ok(annotations)
 }
 
 /// Upstream deletes claims with the object unless it is told to keep them. Here only who asks for it in the words of
@@ -90,18 +142,32 @@ fn deletes_claims(fields: &mut Fields) -> Result<bool, Refused> {
 }
 
 fn password(fields: &mut Fields, path: &str) -> Result<Option<SecretKey>, Refused> {
-    let key = fields.text(&format!("{path}.key"))?.unwrap_or_else(|| "password".into());
+    let key = fields.text(&format!("{path}.key"))?;
     let secret = fields.text(&format!("{path}.name"))?;
+    if key.is_some() && secret.is_none() {
+        return Err(fields.refused(&format!("{path}.name"), "is required with a key"));
+    }
+    let key = key.unwrap_or_else(|| "password".into());
     Ok(secret.map(|secret| SecretKey { secret, key, is_made: false }))
 }
 
-fn users(fields: &mut Fields) -> Result<Option<SecretKey>, Refused> {
-    if fields.has("acl.persistentVolumeClaim") {
-        let reason = "users come from a secret: acl.secret.secretName, key user.acl";
-        return Err(fields.refused("acl.persistentVolumeClaim", reason));
+fn users(fields: &mut Fields) -> Result<Option<Users>, Refused> {
+    const FILE: &str = "user.acl";
+    if let Some(secret) = secret_volume(fields, "acl.secret")? {
+        let items: Vec<KeyToPath> = fields.part("acl.secret.items")?.unwrap_or_default();
+        let key =
+            items.into_iter().find(|item| item.path == FILE).map_or(FILE.into(), |item| item.key);
+        return Ok(Some(Users::Secret(SecretKey { secret, key, is_made: false })));
     }
-    let secret = fields.text("acl.secret.secretName")?;
-    Ok(secret.map(|secret| SecretKey { secret, key: "user.acl".into(), is_made: false }))
+    let claim = fields.text("acl.persistentVolumeClaim")?;
+    Ok(claim.map(|claim| Users::Claim { claim, file: FILE.into() }))
+}
+
+/// The name in a secret volume source. The secret is always required, and the operator chooses the mode of its files.
+fn secret_volume(fields: &mut Fields, path: &str) -> Result<Option<String>, Refused> {
+    fields.take(&format!("{path}.optional"));
+    fields.take(&format!("{path}.defaultMode"));
+    fields.text(&format!("{path}.secretName"))
 }
 
 fn tls(fields: &mut Fields) -> Result<Option<Tls>, Refused> {
@@ -113,7 +179,11 @@ fn tls(fields: &mut Fields) -> Result<Option<Tls>, Refused> {
         named.map(|named| named.unwrap_or_else(|| usual.to_owned()))
     };
     let keys = [key("cert", "tls.crt")?, key("key", "tls.key")?, key("ca", "ca.crt")?];
-    let secret = fields.text("TLS.secret.secretName")?;
+    let items: Vec<KeyToPath> = fields.part("TLS.secret.items")?.unwrap_or_default();
+    let keys = keys.map(|file| {
+        items.iter().find(|item| item.path == file).map_or(file, |item| item.key.clone())
+    });
+    let secret = secret_volume(fields, "TLS.secret")?;
     let secret = secret.ok_or_else(|| fields.refused("TLS.secret.secretName", "is missing"))?;
     Ok(Some(Tls { secret, keys, is_made: false }))
 }

@@ -2,10 +2,8 @@
 
 use super::Refused;
 use super::fields::Fields;
+use crate::group::SERVER_CONTAINER as SERVER;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
-
-/// The server's own container among the containers of a pod.
-pub(super) const SERVER: &str = "redis";
 
 /// Where pods run, as all kinds call it: fields of `path`, such as `redis.`, into `pod`.
 pub(super) fn take(fields: &mut Fields, path: &str, pod: &mut PodSpec) -> Result<(), Refused> {

@@ -1,14 +1,16 @@
 //! Settings of servers as manifests have them: a map, a list of lines, or the text of a `redis.conf`.
 
-use super::Refused;
 use super::fields::{Fields, plain};
+use super::{Refused, protection};
+use crate::group::Users;
+use conf::{LoadError, LoadRequest};
 use serde_json::Value;
 
 /// Settings in the user's order, as `("maxmemory", "6gb")`.
 pub(super) type Settings = Vec<(String, String)>;
 
 /// What follows from the rest of the manifest, and would part a server from its group.
-const OURS: [&str; 22] = [
+const OURS: [&str; 20] = [
     "bind",
     "port",
     "tls-port",
@@ -17,10 +19,8 @@ const OURS: [&str; 22] = [
     "supervised",
     "pidfile",
     "logfile",
-    "include",
     "replicaof",
     "slaveof",
-    "aclfile",
     "cluster-enabled",
     "cluster-config-file",
     "cluster-port",
@@ -33,7 +33,14 @@ const OURS: [&str; 22] = [
     "cluster-announce-ip",
 ];
 /// They would stand in a config map for everybody to read, and the agents would not know them.
-const SECRET: [&str; 4] = ["requirepass", "masterauth", "masteruser", "tls-key-file-pass"];
+const SECRET: [&str; 6] = [
+    "requirepass",
+    "masterauth",
+    "masteruser",
+    "tls-key-file-pass",
+    "sentinel-pass",
+    "sentinel-requirepass",
+];
 
 /// Takes the settings at `path`.
 pub(super) fn take(fields: &mut Fields, path: &str) -> Result<Settings, Refused> {
@@ -43,7 +50,12 @@ pub(super) fn take(fields: &mut Fields, path: &str) -> Result<Settings, Refused>
     }
 }
 
-fn of_value(fields: &mut Fields, path: &str, value: &Value) -> Result<Settings, Refused> {
+/// Reads settings from a map, a list of lines or a text.
+pub(super) fn of_value(
+    fields: &mut Fields,
+    path: &str,
+    value: &Value,
+) -> Result<Settings, Refused> {
     let settings = match value {
         Value::Object(map) => {
             let pairs = map.iter().flat_map(|(name, value)| match value {
@@ -97,11 +109,99 @@ pub(super) fn allowed(
                 fields.refused(path, format!("`{name}` is no setting on a line of its own"))
             );
         }
+        if let Some(reason) = unenforceable(&known, &value) {
+            return Err(fields.refused(&format!("{path}.{name}"), reason));
+        }
+        if known == "dir" {
+            fields
+                .data_directories
+                .push((format!("{path}.{name}"), value.trim_matches('"').into()));
+        }
+        // `tls-port` stays so that a manifest without certificates is refused. The agent overrides it.
         if OURS.contains(&known.as_str()) {
             fields.unserved(&format!("{path}.{name}"));
-        } else {
+        }
+        if !OURS.contains(&known.as_str()) || known == "tls-port" {
             kept.push((name, value));
         }
     }
     Ok(kept)
+}
+
+/// Why a setting that restricts access would have no effect.
+fn unenforceable(name: &str, value: &str) -> Option<String> {
+    let is_wildcard =
+        |address: &str| ["*", "0.0.0.0", "::", "::*"].contains(&address.trim_start_matches('-'));
+    match name {
+        "include" => {
+            Some("included files are not supported; put their settings into the manifest".into())
+        }
+        "bind" if !value.split_whitespace().any(is_wildcard) => {
+            Some("pods listen on all addresses; restrict access with a NetworkPolicy".into())
+        }
+        _ if protection::is_protective_setting(name) => {
+            let stdin = Some(format!("{name} {}", if value.is_empty() { "\"\"" } else { value }));
+            match conf::Settings::load(&LoadRequest { stdin, ..LoadRequest::default() }) {
+                Err(LoadError::Line { reason, .. }) => Some(reason.to_string()),
+                _ => None,
+            }
+        }
+        _ => None,
+    }
+}
+
+/// Takes the settings of sentinels at `path`.
+pub(super) fn take_for_sentinels(fields: &mut Fields, path: &str) -> Result<Settings, Refused> {
+    let settings = take(fields, path)?;
+    for_sentinels(fields, path, settings)
+}
+
+/// Checks settings of sentinels, which apply to the monitored group and cannot restrict access to a sentinel.
+pub(super) fn for_sentinels(
+    fields: &mut Fields,
+    path: &str,
+    settings: Settings,
+) -> Result<Settings, Refused> {
+    let mut kept = Settings::new();
+    for (name, value) in settings {
+        match name.to_ascii_lowercase().as_str() {
+            // Sentinels authenticate as the internal user.
+            "auth-pass" | "auth-user" => fields.unserved(&format!("{path}.{name}")),
+            "protected-mode" if value == "no" => {}
+            // This one tells sentinels how the servers have renamed a command.
+            "rename-command" => kept.push((name, value)),
+            known if known == "aclfile" || protection::is_protective_setting(known) => {
+                return Err(fields.refused(&format!("{path}.{name}"), protection::UNSUPPORTED));
+            }
+            _ => kept.push((name, value)),
+        }
+    }
+    Ok(kept)
+}
+
+/// Converts a literal list of settings.
+pub(super) fn of_pairs(pairs: &[(&str, &str)]) -> Settings {
+    pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+/// Whether `name` is among the settings.
+pub(super) fn has(settings: &Settings, name: &str) -> bool {
+    settings.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))
+}
+
+/// Appends settings that the other operator applies with `CONFIG SET`, where `save` replaces the schedule instead of extending it.
+pub(super) fn set_at_run_time(settings: &mut Settings, later: Settings) {
+    if has(&later, "save") {
+        settings.retain(|(name, _)| !name.eq_ignore_ascii_case("save"));
+    }
+    settings.extend(later);
+}
+
+/// Removes `aclfile` from the settings, and returns that file.
+pub(super) fn take_acl_file(settings: &mut Settings) -> Option<Users> {
+    let files = settings.extract_if(.., |(name, _)| name.eq_ignore_ascii_case("aclfile"));
+    let (_, path) = files.last()?;
+    let path = Some(path.trim_matches(['"', '\''])).filter(|path| !path.is_empty())?;
+    let path = std::path::Path::new(crate::facts::DATA_FOLDER).join(path);
+    Some(Users::File(path.display().to_string()))
 }

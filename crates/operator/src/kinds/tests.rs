@@ -1,6 +1,6 @@
 //! Manifests and what is read out of them. What is expected is what the guide's text says, and upstream's documentation.
 
-use crate::group::{Group, Shape};
+use crate::group::{Group, Shape, Users};
 use crate::kinds::{KINDS, definitions};
 use crate::samples::{self, CLUSTER, DATABASE, ENTERPRISE, FAILOVER, OWN, of_kind, own, read};
 
@@ -62,10 +62,8 @@ fn the_guides_cluster_is_served_as_it_stands() {
     assert_eq!(group.replica_settings[1], ("replica-read-only".into(), "yes".into()));
     assert_eq!(storage(&group), ("50Gi".into(), Some("longhorn".into())));
     // The image holds no Redoubt.
-    assert_eq!(
-        (group.image, group.unserved),
-        (None, vec!["spec.kubernetesConfig.image (the pods run Redoubt's image)".into()])
-    );
+    assert_eq!((group.image, group.replaced_images), (None, vec!["redis:7.2-alpine".into()]));
+    assert_eq!(group.unserved, [""; 0]);
 }
 
 #[test]
@@ -129,10 +127,7 @@ fn what_is_not_served_is_told_by_its_path() {
     };
     let check_failover =
         |spec: &str, expected: &[&str]| check("RedisFailover", SPOTAHOME, spec, expected);
-    check_failover(
-        "{redis: {image: 'redis:6', replicas: '3'}}",
-        &["spec.redis.image (the pods run Redoubt's image)"],
-    );
+    check_failover("{redis: {image: 'redis:6', replicas: '3'}}", &[]);
     check_failover("{redis: {customConfig: ['port 7000']}}", &["spec.redis.customConfig.port"]);
     check_failover(
         "{redis: {customLivenessProbe: {exec: {command: [a]}}}}",
@@ -165,7 +160,22 @@ fn what_protects_is_served_or_the_object_is_refused() {
         "{redis: {customCommandRenames: [{from: CONFIG, to: a}]}}",
         "spec.redis.customCommandRenames",
     );
-    failover("{bootstrapNode: {host: a}}", "spec.bootstrapNode");
+    failover("{bootstrapNode: {port: 1}}", "spec.bootstrapNode.host");
+    failover("{tls: {enabled: true}}", "spec.tls.certificateSecret.secretName");
+    failover(
+        "{tls: {certificateSecret: {secretName: a}, authClients: all}}",
+        "spec.tls.authClients.tls-auth-clients",
+    );
+    failover("{redis: {customConfig: ['tls-port 6380']}}", "setting tls-port");
+    failover("{redis: {customConfig: ['bind 127.0.0.1']}}", "spec.redis.customConfig.bind");
+    failover("{redis: {customConfig: ['include /a.conf']}}", "spec.redis.customConfig.include");
+    failover(
+        "{redis: {command: [redis-server, /redis/redis.conf, --requirepass, a]}}",
+        "spec.redis.command.requirepass",
+    );
+    failover("{redis: {command: [sh, -c, 'redis-server --aclfile a']}}", "spec.redis.command");
+    failover("{sentinel: {customConfig: ['user default off']}}", "spec.sentinel.customConfig.user");
+    failover("{auth: {secretPath: a, aclSecret: b}}", "spec.auth.aclSecret");
     failover("{redis: {replicas: many}}", "spec.redis.replicas");
     let image = "kubernetesConfig: {image: a}";
     refused(
@@ -174,8 +184,17 @@ fn what_protects_is_served_or_the_object_is_refused() {
         &format!("{{{image}, TLS: {{ca: a}}}}"),
         "spec.TLS.secret.secretName",
     );
-    let claim = format!("{{{image}, acl: {{persistentVolumeClaim: a}}}}");
-    refused(OPS_TREE, "Redis", &claim, "spec.acl.persistentVolumeClaim");
+    for (fields, path) in [
+        ("env: [{name: REDIS_PASSWORD, value: a}]", "spec.env.REDIS_PASSWORD"),
+        ("env: [{name: TLS_MODE, value: 'true'}]", "spec.env.TLS_MODE"),
+        (
+            "acl: {secret: {secretName: a}}, redisConfig: {dynamicConfig: [aclfile b]}",
+            "setting aclfile",
+        ),
+        ("sentinel: {size: 3, redisSecret: {name: a}}", "spec.sentinel.redisSecret"),
+    ] {
+        refused(OPS_TREE, "RedisReplication", &format!("{{{image}, {fields}}}"), path);
+    }
     refused(OPS_TREE, "RedisCluster", &format!("{{{image}, clusterSize: 2}}"), "spec.clusterSize");
     refused(REDIS_LABS, "RedisEnterpriseDatabase", "{defaultUser: false}", "spec.defaultUser");
     let sources = "{replicaSources: [{}]}";
@@ -220,7 +239,7 @@ fn renamed_commands_are_lines_of_the_configuration() {
         "{redis: {customCommandRenames: [{from: FLUSHALL, to: ''}, {from: KEYS, to: all-keys}]}}";
     let group = of_kind(SPOTAHOME, "RedisFailover", spec).unwrap();
     let lines = [r#"FLUSHALL """#, r#"KEYS "all-keys""#];
-    assert_eq!(group.settings, lines.map(|line| ("rename-command".into(), line.into())));
+    assert_eq!(group.settings[2..], lines.map(|line| ("rename-command".into(), line.into())));
 }
 
 #[test]
@@ -234,7 +253,12 @@ fn a_sentinel_object_says_how_its_replication_is_watched() {
     assert_eq!(group.shape, Shape::Replicated { servers: 2, witnesses: 1 });
     assert_eq!(group.sentinel_service, "watch-sentinel");
     assert_eq!(group.sentinel_name, "myMaster");
-    assert_eq!(group.sentinel_settings, [("down-after-milliseconds".into(), "3000".into())]);
+    let settings = [
+        ("down-after-milliseconds", "3000"),
+        ("failover-timeout", "10000"),
+        ("parallel-syncs", "1"),
+    ];
+    assert_eq!(group.sentinel_settings, settings.map(|(name, value)| (name.into(), value.into())));
     assert_eq!(group.unserved, ["RedisSentinel watch: spec.hostPort"]);
 }
 
@@ -243,8 +267,8 @@ fn a_config_map_is_asked_for_and_read() {
     let yaml = "{apiVersion: redis.redis.opstreelabs.in/v1beta2, kind: Redis, metadata: {name: shop},
         spec: {kubernetesConfig: {image: redoubt}, redisConfig: {additionalRedisConfig: external}}}";
     let object = samples::object(yaml);
-    assert_eq!(super::config_maps(&object), ["external"]);
-    assert_eq!(super::config_maps(&samples::object(CLUSTER)), [""; 0]);
+    assert_eq!(super::config_maps(&object, &[]), ["external"]);
+    assert_eq!(super::config_maps(&samples::object(CLUSTER), &[]), [""; 0]);
     let mut beside = super::Beside::default();
     let error = super::read(&object, &beside).expect_err("nobody has it");
     assert_eq!(
@@ -262,5 +286,137 @@ fn definitions_fit_into_an_annotation() {
     for kind in &KINDS {
         let size = definitions::of(kind).to_string().len();
         assert!(size < 200 * 1024, "{}: {size} bytes", kind.name);
+    }
+}
+
+/// The expected values are from `entrypoint.sh` of `OpsTree`'s image and the configuration template of spotahome's operator.
+#[test]
+fn each_kind_has_the_defaults_of_its_own_operator() {
+    const IMAGE: &str = "kubernetesConfig: {image: a}";
+    const VOLUME: &str = "storage: {volumeClaimTemplate: {spec: {}}}";
+    let ops_tree = |kind, fields: &str| of_kind(OPS_TREE, kind, &format!("{{{IMAGE}, {fields}}}"));
+    let failover = |spec| of_kind(SPOTAHOME, "RedisFailover", spec);
+    let dynamic = "redisConfig: {dynamicConfig: [appendonly no, save 60 1]}";
+    let cases = vec![
+        (ops_tree("Redis", VOLUME), "appendonly", "yes"),
+        (ops_tree("RedisReplication", VOLUME), "save", "900 1 300 10 60 10000"),
+        (ops_tree("Redis", &format!("{VOLUME}, {dynamic}")), "appendonly", "no"),
+        (ops_tree("Redis", &format!("{VOLUME}, {dynamic}")), "save", "60 1"),
+        (ops_tree("Redis", "env: []"), "appendonly", "no"),
+        (ops_tree("RedisCluster", "clusterSize: 3"), "cluster-require-full-coverage", "no"),
+        (
+            ops_tree("RedisCluster", "env: [{name: CLUSTER_NODE_TIMEOUT, value: '9000'}]"),
+            "cluster-node-timeout",
+            "9000",
+        ),
+        (failover("{}"), "save", "900 1 300 10"),
+        (failover("{}"), "tcp-keepalive", "60"),
+        (failover("{redis: {customConfig: [save 60 1]}}"), "save", "60 1"),
+        (failover("{redis: {command: [redis-server, /redis/redis.conf, --hz, '20']}}"), "hz", "20"),
+        (own("{storage: {size: 1Gi}}"), "appendonly", "yes"),
+        (own("{storage: {size: 1Gi}, settings: {appendonly: 'no'}}"), "appendonly", "no"),
+    ];
+    for (group, name, expected) in cases {
+        let lines =
+            group.unwrap().settings.into_iter().map(|(name, value)| format!("{name} {value}"));
+        let stdin = Some(lines.collect::<Vec<_>>().join("\n"));
+        let loaded =
+            conf::Settings::load(&conf::LoadRequest { stdin, ..Default::default() }).unwrap();
+        assert_eq!(loaded.settings.get(&[name])[0].1, expected.as_bytes(), "{name}");
+    }
+    let cluster = "{apiVersion: app.redislabs.com/v1, kind: RedisEnterpriseCluster, metadata: {name: rec, namespace: redis-enterprise}}";
+    assert!(samples::read_beside(DATABASE, &[cluster]).unwrap().claim.is_some());
+}
+
+#[test]
+fn passwords_certificates_and_users_are_found_in_every_field() {
+    let ops_tree = |fields: &str| {
+        of_kind(
+            OPS_TREE,
+            "RedisReplication",
+            &format!("{{kubernetesConfig: {{image: a}}, {fields}}}"),
+        )
+        .unwrap()
+    };
+    let variable = "env: [{name: REDIS_PASSWORD, valueFrom: {secretKeyRef: {name: s, key: k}}}]";
+    let group =
+        ops_tree(&format!("{variable}, sentinel: {{size: 3, redisSecret: {{name: s, key: k}}}}"));
+    assert_eq!(setting(&group, "sentinel-open-discovery"), Some("no"));
+    assert_eq!(group.password.map(|at| (at.secret, at.key)), Some(("s".into(), "k".into())));
+    let claim = Users::Claim { claim: "c".into(), file: "user.acl".into() };
+    assert_eq!(ops_tree("acl: {persistentVolumeClaim: c}").users, Some(claim));
+    let spec = "{redis: {customConfig: [aclfile users.acl]}, auth: {secretPath: s}, bootstrapNode: {host: a},
+        tls: {enabled: true, authClients: 'yes', certificateSecret: {secretName: t}}}";
+    let group = of_kind(SPOTAHOME, "RedisFailover", spec).unwrap();
+    assert_eq!(setting(&group, "tls-auth-clients"), Some("yes"));
+    assert_eq!(group.users, Some(Users::File("/data/users.acl".into())));
+    let follows = group.follows.unwrap();
+    assert_eq!(
+        (follows.addresses, follows.password),
+        (vec!["a:6379".into()], Some(("s".into(), "password".into())))
+    );
+    assert_eq!(group.tls.unwrap().secret, "t");
+}
+
+#[test]
+fn settings_that_the_operator_would_override_are_refused() {
+    let mount = "extraVolumeMounts: [{name: v, mountPath: /mnt}]";
+    for (fields, path) in [
+        ("command: [redis-server, /conf/redis.conf]", "spec.redis.command"),
+        (
+            "command: [sh, -c, 'redis-server /redis/redis.conf --user default off']",
+            "spec.redis.command",
+        ),
+        ("command: [redis-server, /redis/redis.conf, --dir, /mnt/d]", "spec.redis.command.dir"),
+        ("customConfig: [dir /mnt]", "spec.redis.customConfig.dir"),
+    ] {
+        let spec = format!("{{redis: {{{mount}, {fields}}}}}");
+        assert_eq!(of_kind(SPOTAHOME, "RedisFailover", &spec).expect_err(&spec).path, path);
+    }
+    let ops_tree = |fields: &str| of_kind(OPS_TREE, "Redis", &format!("{{{fields}}}"));
+    let tls = "TLS: {secret: {secretName: t, items: [{key: root.pem, path: ca.crt}]}}";
+    let volume = |at: &str| {
+        format!("storage: {{volumeMount: {{mountPath: [{{name: v, mountPath: {at}}}]}}}}")
+    };
+    for (fields, path) in [
+        (
+            format!("{tls}, redisConfig: {{dynamicConfig: [tls-ca-cert-file /x/ca.crt]}}"),
+            "setting tls-ca-cert-file",
+        ),
+        (
+            format!("{}, env: [{{name: DATA_DIR, value: /mnt}}]", volume("/mnt")),
+            "spec.env.DATA_DIR.dir",
+        ),
+        (volume("/data/"), "volume mount v"),
+        (
+            "env: [{name: PERSISTENCE_ENABLED, valueFrom: {configMapKeyRef: {name: c, key: k}}}]"
+                .into(),
+            "spec.env.PERSISTENCE_ENABLED",
+        ),
+        (
+            "kubernetesConfig: {redisSecret: {key: password}}".into(),
+            "spec.kubernetesConfig.redisSecret.name",
+        ),
+    ] {
+        assert_eq!(ops_tree(&fields).expect_err(&fields).path, path);
+    }
+    let group = ops_tree(&format!("{tls}, env: [{{name: TLS_MODE, value: 'true'}}]")).unwrap();
+    assert_eq!(group.tls.unwrap().keys, ["tls.crt", "tls.key", "root.pem"]);
+}
+
+#[test]
+fn every_field_of_the_native_kind_has_a_description() {
+    fn check(path: &str, schema: &serde_json::Value) {
+        for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+            assert!(field["description"].is_string(), "{path}.{name}");
+            check(&format!("{path}.{name}"), field);
+        }
+    }
+    let definition = definitions::of(&KINDS[0]);
+    for part in ["spec", "status"] {
+        let schema =
+            &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"][part];
+        assert!(schema["properties"]["servers"].is_object());
+        check(part, schema);
     }
 }

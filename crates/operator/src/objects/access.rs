@@ -5,6 +5,7 @@ use super::object;
 use crate::group::Group;
 use kube::core::DynamicObject;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 const RBAC: &str = "rbac.authorization.k8s.io";
 
@@ -29,21 +30,24 @@ pub(super) fn objects(group: &Group) -> Vec<DynamicObject> {
             "apiGroups": [""], "resources": ["secrets"], "resourceNames": [secret], "verbs": ["get"],
         }));
     }
-    let account = group.pod.service_account_name.clone();
+    // The first pod of a restored group runs with the account that can read the backup.
+    let restores = group.restore.as_ref().filter(|_| !group.is_sharded());
+    let of_pods = [Some(&group.pod), group.other_pod.as_ref()].into_iter().flatten();
+    let accounts: BTreeSet<&String> = of_pods
+        .map(|pod| pod.service_account_name.as_ref().unwrap_or(&name))
+        .chain(restores.and_then(|restore| restore.store.service_account.as_ref()))
+        .collect();
+    let subject = |account| json!({ "kind": "ServiceAccount", "name": account, "namespace": group.owner.namespace });
     let binding = json!({
         "roleRef": { "apiGroup": RBAC, "kind": "Role", "name": name },
-        "subjects": [{
-            "kind": "ServiceAccount",
-            "name": account.clone().unwrap_or_else(|| name.clone()),
-            "namespace": group.owner.namespace,
-        }],
+        "subjects": accounts.iter().map(subject).collect::<Vec<_>>(),
     });
     let version = format!("{RBAC}/v1");
     let mut all = vec![
         object(group, &version, "Role", &name, role),
         object(group, &version, "RoleBinding", &name, binding),
     ];
-    if account.is_none() {
+    if accounts.contains(&name) {
         all.insert(0, object(group, "v1", "ServiceAccount", &name, json!({})));
     }
     all

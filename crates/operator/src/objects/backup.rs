@@ -3,14 +3,19 @@
 //!
 //! These pods are none of the group's own: neither services nor budgets count them.
 
-use super::pod::{TEMPLATE, confined, hash, image, probe, tls_volume, user};
+use super::pod::{
+    TEMPLATE, confined, hash, image, internal_volume, probe, pull_secrets, secret_variable,
+    small_resources, tls_volume, user,
+};
 use super::{metadata, object};
-use crate::facts::{AGENT_PORT, DATA_FOLDER, SENTINEL_PORT, TLS_FOLDER};
+use crate::facts::{
+    AGENT_PORT, DATA_FOLDER, INTERNAL_FOLDER, INTERNAL_USER, SENTINEL_PORT, TLS_FOLDER,
+};
 use crate::group::{Group, Labels, SecretKey, Store};
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, EmptyDirVolumeSource, EnvFromSource, EnvVar, EnvVarSource, KeyToPath,
+    Container, ContainerPort, EmptyDirVolumeSource, EnvFromSource, EnvVar, KeyToPath,
     PersistentVolumeClaimVolumeSource, Pod, PodSpec, ResourceRequirements, SecretEnvSource,
-    SecretKeySelector, SecretVolumeSource, Volume, VolumeMount,
+    SecretVolumeSource, Volume, VolumeMount,
 };
 use kube::core::DynamicObject;
 use serde_json::json;
@@ -55,11 +60,17 @@ pub(super) fn keeper(group: &Group) -> Option<DynamicObject> {
         container_port: AGENT_PORT.into(),
         ..ContainerPort::default()
     }]);
-    // One that keeps nothing for minutes is started anew: a password that has changed is told at a start only.
+    // It buffers parts of a snapshot, so it gets the limits of a server.
+    let default = small_resources(group)
+        .map(|small| ResourceRequirements { limits: group.resources.limits.clone(), ..small });
+    container.resources = container.resources.or(default);
+    // One that has stored nothing for minutes is restarted, which also picks up new credentials.
     container.liveness_probe = Some(probe("/live", 30, 10));
     container.readiness_probe = Some(probe("/ready", 2, 3));
-    let spec = spec(group, container, volumes);
+    let spec = spec(group, &backups.store, container, volumes);
     let labels = keeper_labels(group);
+    let mut pod_labels = backups.store.pod_labels.clone();
+    pod_labels.extend(labels.clone());
     // What is there before the data are would be the newest backup.
     let is_wanted = !group.is_stopped && !group.awaits_backup;
     let body = json!({ "spec": {
@@ -67,14 +78,14 @@ pub(super) fn keeper(group: &Group) -> Option<DynamicObject> {
         "replicas": usize::from(is_wanted),
         "strategy": { "type": "Recreate" },
         "selector": { "matchLabels": labels },
-        "template": { "metadata": { "labels": labels }, "spec": spec },
+        "template": { "metadata": { "labels": pod_labels }, "spec": spec },
     }});
-    Some(object(group, "apps/v1", "Deployment", &format!("{}-backup", group.base()), body))
+    Some(object(group, "apps/v1", "Deployment", &format!("{}-backup", group.prefix()), body))
 }
 
 /// The name of the pod that restores a backup into a new cluster.
 pub fn restorer_name(group: &Group) -> String {
-    format!("{}-restore", group.base())
+    format!("{}-restore", group.prefix())
 }
 
 /// That pod, if the manifest wants it.
@@ -96,29 +107,32 @@ pub fn restorer(group: &Group) -> Option<Pod> {
     container.command = Some(words);
     // It needs room for a shard of the backup, which may have been larger than those of this group.
     let requests = group.resources.requests.clone();
-    container.resources =
-        Some(ResourceRequirements { requests, ..ResourceRequirements::default() });
+    container
+        .resources
+        .get_or_insert(ResourceRequirements { requests, ..ResourceRequirements::default() });
     container.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
-    let mut spec = spec(group, container, volumes);
+    let mut spec = spec(group, &restore.store, container, volumes);
     spec.restart_policy = Some("OnFailure".to_owned());
     // Whoever comes next begins anew.
     spec.termination_grace_period_seconds = Some(1);
     let mut metadata = metadata(group, &restorer_name(group));
-    metadata.labels = Some(restorer_labels(group));
+    metadata.labels =
+        Some(restore.store.pod_labels.clone().into_iter().chain(restorer_labels(group)).collect());
     let mut pod = Pod { metadata, spec: Some(spec), status: None };
-    let template = hash(group, &pod);
+    let template = hash(&pod);
     pod.metadata.annotations.get_or_insert_default().insert(TEMPLATE.into(), template);
     Some(pod)
 }
 
 /// A pod beside those of the group.
-fn spec(group: &Group, container: Container, volumes: Vec<Volume>) -> PodSpec {
+fn spec(group: &Group, store: &Store, container: Container, volumes: Vec<Volume>) -> PodSpec {
     PodSpec {
         containers: vec![container],
         volumes: Some(volumes),
         automount_service_account_token: Some(false),
-        security_context: Some(user()),
-        image_pull_secrets: group.pod.image_pull_secrets.clone(),
+        service_account_name: store.service_account.clone(),
+        security_context: Some(user(group)),
+        image_pull_secrets: pull_secrets(group, &group.pod),
         node_selector: group.pod.node_selector.clone(),
         tolerations: group.pod.tolerations.clone(),
         priority_class_name: group.pod.priority_class_name.clone(),
@@ -128,10 +142,9 @@ fn spec(group: &Group, container: Container, volumes: Vec<Volume>) -> PodSpec {
 
 /// Who tells where the servers are: a sentinel, or any node of a cluster.
 fn servers(group: &Group) -> String {
-    let namespace = &group.owner.namespace;
     match group.members().first().filter(|_| group.is_sharded()) {
-        Some(node) => format!("{}.{namespace}.svc:{}", group.subdomain(node), group.port),
-        None => format!("{}.{namespace}.svc:{SENTINEL_PORT}", group.sentinel_service),
+        Some(node) => format!("{}:{}", group.service_host(&group.subdomain(node)), group.port),
+        None => format!("{}:{SENTINEL_PORT}", group.service_host(&group.sentinel_service)),
     }
 }
 
@@ -153,7 +166,15 @@ fn log_in(
         words.extend(node.iter().flat_map(|node| ["--sni".to_owned(), group.host(node)]));
         mount(container, volumes, tls_volume(tls), TLS_FOLDER);
     }
-    container.env.get_or_insert_default().extend(group.password.as_ref().map(password_of));
+    if group.has_pods_without_internal_user {
+        let password =
+            group.password.as_ref().map(|at| secret_variable("REDISCLI_AUTH", at, false));
+        container.env.get_or_insert_default().extend(password);
+    } else {
+        let file = format!("{INTERNAL_FOLDER}/password");
+        words.extend(["--user".to_owned(), INTERNAL_USER.into(), "--password-file".into(), file]);
+        mount(container, volumes, internal_volume(group), INTERNAL_FOLDER);
+    }
 }
 
 /// Lets the first pod of a new group begin with a backup. What a pod was made from does not change by that.
@@ -172,12 +193,18 @@ pub fn restore_into(pod: &mut Pod, group: &Group) {
     words.extend(restore.to.iter().flat_map(|time| ["--to".to_owned(), time.clone()]));
     container.name = "restore".into();
     container.command = Some(words);
-    container.resources = resources;
+    container.resources = container.resources.or(resources);
     container.volume_mounts.get_or_insert_default().extend(data);
     // What is wrong is seen where people look.
     container.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
     spec.init_containers.get_or_insert_default().insert(0, container);
     spec.volumes.get_or_insert_default().extend(volumes);
+    if restore.store.service_account.is_some() {
+        spec.service_account_name.clone_from(&restore.store.service_account);
+    }
+    let labels = pod.metadata.labels.take().unwrap_or_default();
+    pod.metadata.labels =
+        Some(restore.store.pod_labels.clone().into_iter().chain(labels).collect());
 }
 
 /// A container that reaches a store, with the volumes that it needs; `words` gets the store's place.
@@ -191,6 +218,7 @@ fn reaching(group: &Group, store: &Store, words: &mut Vec<String>) -> (Container
         image_pull_policy: group.image_pull_policy.clone(),
         env_from: access.map(|access| vec![access]),
         security_context: Some(confined()),
+        resources: store.resources.clone(),
         ..Container::default()
     };
     let mut volumes = Vec::new();
@@ -240,14 +268,4 @@ fn mount(container: &mut Container, volumes: &mut Vec<Volume>, volume: Volume, f
     let mount = VolumeMount { name, mount_path, ..VolumeMount::default() };
     container.volume_mounts.get_or_insert_default().push(mount);
     volumes.push(volume);
-}
-
-fn password_of(password: &SecretKey) -> EnvVar {
-    let key = SecretKeySelector {
-        name: password.secret.clone(),
-        key: password.key.clone(),
-        optional: None,
-    };
-    let value_from = EnvVarSource { secret_key_ref: Some(key), ..EnvVarSource::default() };
-    EnvVar { name: "REDISCLI_AUTH".into(), value: None, value_from: Some(value_from) }
 }

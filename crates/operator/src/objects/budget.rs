@@ -13,7 +13,7 @@ use serde_json::json;
 /// A group of one has a budget of 0, not none: it may have been larger, and its machine is to be drained all the same.
 pub(super) fn object_of(group: &Group) -> DynamicObject {
     let pods = group.everybody().len();
-    let name = format!("{}-pods", group.base());
+    let name = format!("{}-pods", group.prefix());
     let spec = json!({ "spec": {
         "minAvailable": pods.saturating_sub(1),
         "selector": { "matchLabels": group.selector() },

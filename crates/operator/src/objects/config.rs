@@ -1,8 +1,10 @@
 //! The config map of a group: the facts for its agents, and the user's settings.
 
 use super::object;
-use crate::facts::{FACTS_FILE, Facts, Peer, SETTINGS_FILE, TlsFacts};
-use crate::group::{Group, Member, Shape};
+use crate::facts::{
+    FACTS_FILE, Facts, MEMORY_LIMIT_COMMENT, Peer, SETTINGS_FILE, TlsFacts, USERS_FOLDER,
+};
+use crate::group::{Group, Member, Shape, Users};
 use kube::core::DynamicObject;
 use serde_json::json;
 
@@ -17,7 +19,10 @@ fn is_other(group: &Group, member: &Member) -> bool {
 
 pub(super) fn maps(group: &Group, first_primary: Option<&str>) -> Vec<DynamicObject> {
     let facts = serde_json::to_string_pretty(&facts(group, first_primary)).unwrap_or_default();
-    let map = |name: &str, settings: String| {
+    let map = |name: &str, place: u16, mut settings: String| {
+        settings.extend(
+            group.memory_limit(place).map(|bytes| format!("{MEMORY_LIMIT_COMMENT}{bytes}\n")),
+        );
         let data = json!({ "data": { FACTS_FILE: facts, SETTINGS_FILE: settings } });
         object(group, "v1", "ConfigMap", name, data)
     };
@@ -25,10 +30,10 @@ pub(super) fn maps(group: &Group, first_primary: Option<&str>) -> Vec<DynamicObj
     if let Shape::Sharded { forwards: true, .. } = group.shape {
         settings.push_str("cluster-forward yes\n");
     }
-    let mut maps = vec![map(&group.base(), settings.clone())];
+    let mut maps = vec![map(&group.base(), 0, settings.clone())];
     if let Some(other) = group.members().iter().find(|member| is_other(group, member)) {
         settings.push_str(&lines(&group.replica_settings));
-        maps.push(map(&name(group, other), settings));
+        maps.push(map(&name(group, other), other.place, settings));
     }
     maps
 }
@@ -67,5 +72,11 @@ fn facts(group: &Group, first_primary: Option<&str>) -> Facts {
         lease: group.lease(),
         follows: group.follows.clone(),
         tls: group.tls.as_ref().map(|_| TlsFacts::default()),
+        has_internal_user: !group.has_pods_without_internal_user,
+        acl_file: match &group.users {
+            Some(Users::File(path)) => Some(path.clone()),
+            Some(Users::Claim { file, .. }) => Some(format!("{USERS_FOLDER}/{file}")),
+            Some(Users::Secret(_)) | None => None,
+        },
     }
 }

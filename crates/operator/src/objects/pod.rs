@@ -5,15 +5,15 @@ mod volumes;
 
 use super::metadata;
 use crate::group::{Group, Member};
-pub(super) use containers::{confined, image, probe};
+pub(super) use containers::{confined, image, probe, secret_variable, small_resources};
 use k8s_openapi::api::core::v1::{
-    Affinity, Pod, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec, SeccompProfile,
-    WeightedPodAffinityTerm,
+    Affinity, LocalObjectReference, Pod, PodAffinityTerm, PodAntiAffinity, PodSecurityContext,
+    PodSpec, SeccompProfile, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use sha2::{Digest, Sha256};
-pub use volumes::tell_former_password;
-pub(super) use volumes::tls_volume;
+pub use volumes::{has_internal_user, tell_former_password};
+pub(super) use volumes::{internal_volume, tls_volume};
 
 /// The annotation with the hash of what a pod was made from: one with another hash is to be replaced.
 pub const TEMPLATE: &str = "redoubt.io/template";
@@ -24,12 +24,7 @@ const USER: i64 = 1000;
 
 /// The pod of a member.
 pub fn pod(group: &Group, member: &Member) -> Pod {
-    let mut spec = match &group.other_pod {
-        Some(other) if member.is_witness || (group.is_sharded() && member.place > 0) => {
-            other.clone()
-        }
-        _ => group.pod.clone(),
-    };
+    let mut spec = group.pod_spec(member).clone();
     containers::fill(group, member, &mut spec);
     volumes::fill(group, member, &mut spec);
     place(group, member, &mut spec);
@@ -37,7 +32,7 @@ pub fn pod(group: &Group, member: &Member) -> Pod {
     metadata.labels = Some(group.labels(member));
     metadata.annotations = Some(group.pod_annotations.clone());
     let mut pod = Pod { metadata, spec: Some(spec), status: None };
-    let template = hash(group, &pod);
+    let template = hash(&pod);
     pod.metadata.annotations.get_or_insert_default().insert(TEMPLATE.into(), template);
     pod
 }
@@ -52,16 +47,31 @@ fn place(group: &Group, member: &Member, spec: &mut PodSpec) {
     if spec.host_network == Some(true) {
         spec.dns_policy.get_or_insert_with(|| "ClusterFirstWithHostNet".into());
     }
-    spec.security_context.get_or_insert_with(user);
+    spec.security_context.get_or_insert_with(|| user(group));
+    // The agent labels the pod, also if the service account mounts no token by default.
+    spec.automount_service_account_token.get_or_insert(true);
+    spec.image_pull_secrets = pull_secrets(group, spec);
+}
+
+/// The pull secrets of `spec`, and those of the operator if the pods run its image.
+pub(super) fn pull_secrets(group: &Group, spec: &PodSpec) -> Option<Vec<LocalObjectReference>> {
+    let mut all = spec.image_pull_secrets.clone().unwrap_or_default();
+    for name in group.environment.pull_secrets.iter().filter(|_| group.image.is_none()) {
+        if all.iter().all(|secret| secret.name != *name) {
+            all.push(LocalObjectReference { name: name.clone() });
+        }
+    }
+    Some(all).filter(|all| !all.is_empty())
 }
 
 /// As whom pods run.
-pub(super) fn user() -> PodSecurityContext {
+pub(super) fn user(group: &Group) -> PodSecurityContext {
+    let id = (!group.environment.assigns_ids).then_some(USER);
     PodSecurityContext {
         run_as_non_root: Some(true),
-        run_as_user: Some(USER),
-        run_as_group: Some(USER),
-        fs_group: Some(USER),
+        run_as_user: id,
+        run_as_group: id,
+        fs_group: id,
         fs_group_change_policy: Some("OnRootMismatch".into()),
         seccomp_profile: Some(SeccompProfile {
             type_: "RuntimeDefault".into(),
@@ -98,20 +108,11 @@ fn apart(group: &Group, member: &Member) -> Affinity {
     }
 }
 
-/// The same for the same wishes, whichever operator made the pod: an image that nobody chose does not count. Nor does the
-/// owner, who may have been created anew, and labels, which need no new pod.
-pub(super) fn hash(group: &Group, pod: &Pod) -> String {
+/// The hash of a pod's template. It omits the owner, which may have been recreated, and the labels, which need no new pod.
+pub(super) fn hash(pod: &Pod) -> String {
     let mut pod = pod.clone();
     pod.metadata.owner_references = None;
     pod.metadata.labels = None;
-    if group.image.is_none() {
-        let containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
-        for container in containers {
-            if container.image.as_ref() == Some(&group.usual_image) {
-                container.image = None;
-            }
-        }
-    }
     let text = serde_json::to_value(&pod).unwrap_or_default().to_string();
     let beginning = Sha256::digest(text).first_chunk().copied().unwrap_or_default();
     format!("{:016x}", u64::from_be_bytes(beginning))

@@ -1,46 +1,78 @@
-//! Who may reach the pods of a group, if the manifest says so: clients the ports that services lead to, everything else its own
-//! pods and the operator alone.
+//! The network policies of a group. They allow the connections that the group needs, so that it works in a default-deny
+//! namespace, and no others.
 
 use super::backup::{keeper_labels, restorer_labels};
 use super::object;
-use crate::facts::SENTINEL_PORT;
-use crate::group::Group;
+use crate::facts::{AGENT_PORT, SENTINEL_PORT};
+use crate::group::{Group, Labels, Policy};
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-/// How the operator's pods are found, in whichever namespace they are.
+/// The label of the operator's pods, in any namespace.
 const OPERATOR: (&str, &str) = ("app.kubernetes.io/name", "redoubt-operator");
+/// The usual ports of an API server. A policy cannot select it in any other way.
+const API_SERVER_PORTS: [u16; 3] = [443, 6443, 8443];
+/// The ports of the cluster's DNS server; `OpenShift` uses the second.
+const DNS_PORTS: [u16; 2] = [53, 5353];
 
-pub(super) fn object_of(group: &Group) -> Option<DynamicObject> {
-    let clients = group.clients.as_ref()?;
-    let port = |port: u16| json!({ "port": port, "protocol": "TCP" });
-    let mut ports = vec![port(group.port)];
-    if !group.is_sharded() {
-        ports.push(port(SENTINEL_PORT));
+pub(super) fn objects(group: &Group) -> Vec<DynamicObject> {
+    let Some(policy) = &group.policy else { return Vec::new() };
+    let create = |suffix: &str, selector: Labels, ingress: Vec<Value>, egress: Vec<Value>| {
+        let mut spec = json!({
+            "podSelector": { "matchLabels": selector },
+            "policyTypes": ["Ingress"],
+            "ingress": ingress,
+        });
+        if policy.has_egress {
+            (spec["policyTypes"], spec["egress"]) = (json!(["Ingress", "Egress"]), json!(egress));
+        }
+        let name = format!("{}{suffix}", group.base());
+        object(group, "networking.k8s.io/v1", "NetworkPolicy", &name, json!({ "spec": spec }))
+    };
+    let mut all = vec![create("", group.selector(), ingress(group, policy), egress(group))];
+    // The address of an object store is not known, so these pods may connect anywhere.
+    if group.backups.is_some() {
+        let status = json!({ "ports": ports("TCP", [AGENT_PORT]) });
+        all.push(create("-backup", keeper_labels(group), vec![status], vec![json!({})]));
     }
-    let pods = |labels: Value| json!({ "podSelector": { "matchLabels": labels } });
+    if group.awaits_backup {
+        all.push(create("-restore", restorer_labels(group), Vec::new(), vec![json!({})]));
+    }
+    all
+}
+
+fn ingress(group: &Group, policy: &Policy) -> Vec<Value> {
     let (name, value) = OPERATOR;
-    let operator = json!({
-        "namespaceSelector": {},
-        "podSelector": { "matchLabels": { name: value } },
-    });
-    let mut own = vec![pods(json!(group.selector())), pods(json!(keeper_labels(group))), operator];
-    own.extend(group.awaits_backup.then(|| pods(json!(restorer_labels(group)))));
-    // No `from` lets everybody in.
-    let from = if clients.is_empty() { json!({}) } else { json!({ "from": clients }) };
-    let mut of_clients = from;
-    of_clients["ports"] = json!(ports);
-    let mut ingress = vec![json!({ "from": own }), of_clients];
-    let exporter = group.exporter.as_ref().and_then(|exporter| exporter.ports.as_ref()?.first());
-    // Whoever measures is no client.
-    ingress.extend(
-        exporter
-            .map(|port| json!({ "ports": [{ "port": port.container_port, "protocol": "TCP" }] })),
-    );
-    let spec = json!({ "spec": {
-        "podSelector": { "matchLabels": group.selector() },
-        "policyTypes": ["Ingress"],
-        "ingress": ingress,
-    }});
-    Some(object(group, "networking.k8s.io/v1", "NetworkPolicy", &group.base(), spec))
+    let operator =
+        json!({ "namespaceSelector": {}, "podSelector": { "matchLabels": { name: value } } });
+    let mut own = vec![pods(&group.selector()), pods(&keeper_labels(group)), operator];
+    own.extend(group.awaits_backup.then(|| pods(&restorer_labels(group))));
+    let sentinel = (!group.is_sharded()).then_some(SENTINEL_PORT);
+    let mut clients = json!({ "ports": ports("TCP", [group.port].into_iter().chain(sentinel)) });
+    // A rule without `from` allows everyone.
+    if !policy.clients.is_empty() {
+        clients["from"] = json!(policy.clients);
+    }
+    let metrics = group.exporter.as_ref().and_then(|exporter| exporter.ports.as_ref()?.first());
+    let metrics = metrics.and_then(|port| u16::try_from(port.container_port).ok());
+    let metrics = metrics.map(|port| json!({ "ports": ports("TCP", [port]) }));
+    [json!({ "from": own }), clients].into_iter().chain(metrics).collect()
+}
+
+fn egress(group: &Group) -> Vec<Value> {
+    // The first pod downloads the backup itself. The primary of another group can be at any address.
+    if group.follows.is_some() || group.restore.is_some() && !group.is_sharded() {
+        return vec![json!({})];
+    }
+    let services =
+        [ports("UDP", DNS_PORTS), ports("TCP", DNS_PORTS), ports("TCP", API_SERVER_PORTS)];
+    vec![json!({ "to": [pods(&group.selector())] }), json!({ "ports": services.concat() })]
+}
+
+fn pods(labels: &Labels) -> Value {
+    json!({ "podSelector": { "matchLabels": labels } })
+}
+
+fn ports(protocol: &str, ports: impl IntoIterator<Item = u16>) -> Vec<Value> {
+    ports.into_iter().map(|port| json!({ "port": port, "protocol": protocol })).collect()
 }

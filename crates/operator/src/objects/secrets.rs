@@ -39,6 +39,8 @@ pub fn secrets(group: &Group) -> Result<Vec<Secret>, NotMade> {
     if let Some(tls) = group.tls.as_ref().filter(|tls| tls.is_made) {
         all.push(secret(group, &tls.secret, certificates(group, tls)?));
     }
+    let internal = group.internal_secret();
+    all.push(secret(group, &internal.secret, [(internal.key.as_str(), word()?)].into()));
     Ok(all)
 }
 
@@ -56,9 +58,11 @@ fn certificates<'a>(group: &Group, tls: &'a Tls) -> Result<BTreeMap<&'a str, Str
         group.members().iter().map(|member| format!("*.{}", group.subdomain(member))).collect();
     let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".into(), "::1".into()];
     for name in services::names(group).into_iter().chain(subdomains) {
-        for domain in ["", ".svc", ".svc.cluster.local"] {
-            hosts.push(format!("{name}.{namespace}{domain}"));
-        }
+        let domains = ["", ".svc", ".svc.cluster.local"];
+        let mut qualified =
+            BTreeSet::from(domains.map(|domain| format!("{name}.{namespace}{domain}")));
+        qualified.insert(group.service_host(&name));
+        hosts.extend(qualified);
         hosts.push(name);
     }
     let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();

@@ -96,7 +96,7 @@ fn a_pod_bears_upstreams_labels_and_asks_its_agent() {
         assert_eq!(labels.get(name).map(String::as_str), Some(value), "{name}");
     }
     assert_eq!(group.primary_labels()["redisfailovers-role"], "master");
-    assert_eq!(group.host(member), "rfr-redis-ha-1.rfr-redis-ha.production.svc");
+    assert_eq!(group.host(member), "rfr-redis-ha-1.rfr-redis-ha.production.svc.cluster.local");
     let spec = pod.spec.unwrap();
     assert_eq!(
         (spec.hostname.as_deref(), spec.subdomain.as_deref()),
@@ -108,23 +108,21 @@ fn a_pod_bears_upstreams_labels_and_asks_its_agent() {
     let mounts = spec.containers[0].volume_mounts.as_ref().unwrap();
     let folders: Vec<(&str, &str)> =
         mounts.iter().map(|mount| (mount.name.as_str(), mount.mount_path.as_str())).collect();
-    assert_eq!(folders, [("redis-data", "/data"), ("group", "/etc/redoubt/group")]);
+    assert_eq!(folders[..2], [("redis-data", "/data"), ("group", "/etc/redoubt/group")]);
 }
 
-/// A pod is replaced when this changes: whoever changes it replaces every pod of every group.
 #[test]
-fn the_template_is_what_it_has_always_been() {
+fn pods_are_replaced_for_a_new_image_but_not_for_settings() {
     let template = |group: &Group| {
         let annotations = pod(group, &group.members()[0]).metadata.annotations.unwrap();
         annotations[TEMPLATE].clone()
     };
     let mut group = read(FAILOVER).unwrap();
     let first = template(&group);
-    group.usual_image = "redoubt:99".into();
     group.settings.push(("hz".into(), "20".into()));
     group.owner.uid = "another".into();
     assert_eq!(template(&group), first);
-    group.pod.node_selector = Some([("disk".to_owned(), "fast".to_owned())].into());
+    group.environment.image = "redoubt:99".into();
     assert_ne!(template(&group), first);
 }
 
@@ -136,14 +134,14 @@ fn the_config_map_tells_agents_what_they_have_to_know() {
     let data = &maps[0].data["data"];
     let facts: Facts = serde_json::from_str(data[FACTS_FILE].as_str().unwrap()).unwrap();
     assert_eq!((facts.name.as_str(), facts.quorum, facts.servers.len()), ("mymaster", 2, 3));
-    assert_eq!(facts.servers[0].host, "rfr-redis-ha-0.rfr-redis-ha.production.svc");
+    assert_eq!(facts.servers[0].host, "rfr-redis-ha-0.rfr-redis-ha.production.svc.cluster.local");
     assert_eq!(facts.first_primary.as_deref(), Some("rfr-redis-ha-0"));
     assert!(data[SETTINGS_FILE].as_str().unwrap().contains("save 900 1 300 10 60 10000\n"));
     let maps = of_kind(&read(CLUSTER).unwrap(), "ConfigMap");
-    assert_eq!(names(&maps), ["redis-cluster", "redis-cluster-follower"]);
+    assert_eq!(names(&maps), ["redis-cluster-redoubt", "redis-cluster-redoubt-follower"]);
     let followers = maps[1].data["data"][SETTINGS_FILE].as_str().unwrap();
     assert!(
-        followers.contains("appendonly yes\n") && followers.ends_with("replica-read-only yes\n")
+        followers.contains("appendonly yes\n") && followers.contains("replica-read-only yes\n")
     );
 }
 
@@ -172,7 +170,7 @@ fn one_pod_at_a_time_is_taken_away() {
 fn a_group_gets_a_password_and_certificates_of_its_own() {
     let group = read_beside(DATABASE, &[ENTERPRISE]).unwrap();
     let all = secrets(&group).unwrap();
-    let [password, tls] = &all[..] else { panic!("{all:?}") };
+    let [password, tls, _internal] = &all[..] else { panic!("{all:?}") };
     assert_eq!(password.metadata.name.as_deref(), Some("redb-redis-ha-db"));
     let data = password.data.as_ref().unwrap();
     assert_eq!(data["password"].0.len(), 32);
@@ -181,7 +179,7 @@ fn a_group_gets_a_password_and_certificates_of_its_own() {
     let keys: Vec<&str> = tls.data.as_ref().unwrap().keys().map(String::as_str).collect();
     assert_eq!(keys, ["ca.crt", "tls.crt", "tls.key"]);
     // Whoever names a secret has made it himself.
-    assert!(secrets(&own("{password: {secret: mine}}").unwrap()).unwrap().is_empty());
+    assert!(secrets(&own("{password: {secret: mine}}").unwrap()).unwrap().len() == 1);
 }
 
 /// A pod that is made while the manifest changes is the same as one that is made afterwards.
@@ -220,7 +218,7 @@ fn what_a_pod_is_told_for_its_beginning_is_no_reason_to_replace_it() {
 
 #[test]
 fn backups_are_kept_by_a_pod_that_services_and_budgets_do_not_count() {
-    let spec = "{backup: {store: 's3://a/b', access: keys, every: 12h, passphrase: {secret: word}, authority: {secret: ca}}, tls: {enabled: true}}";
+    let spec = "{backup: {store: 's3://a/b', access: keys, serviceAccountName: cloud, every: 12h, passphrase: {secret: word}, authority: {secret: ca}}, tls: {enabled: true}}";
     let group = own(spec).unwrap();
     let deployment = &of_kind(&group, "Deployment")[0].data["spec"];
     let labels = deployment["template"]["metadata"]["labels"].as_object().unwrap();
@@ -229,12 +227,13 @@ fn backups_are_kept_by_a_pod_that_services_and_budgets_do_not_count() {
     let words: Vec<&str> =
         container["command"].as_array().unwrap().iter().filter_map(|word| word.as_str()).collect();
     let expected = "redoubt backup run s3://a/b --key-file /etc/redoubt/passphrase/passphrase \
-                    shop-sentinel.a.svc:26379 --listen 8181 --every 12h --tls \
-                    --cacert /etc/redoubt/tls/ca.crt --cert /etc/redoubt/tls/tls.crt --key /etc/redoubt/tls/tls.key";
+                    shop-sentinel.a.svc.cluster.local:26379 --listen 8181 --every 12h --tls \
+                    --cacert /etc/redoubt/tls/ca.crt --cert /etc/redoubt/tls/tls.crt --key /etc/redoubt/tls/tls.key \
+                    --user redoubt-internal --password-file /etc/redoubt/internal/password";
     assert_eq!(words.join(" "), expected);
     assert_eq!(container["envFrom"][0]["secretRef"]["name"], "keys");
     assert_eq!(container["env"][0]["value"], "/etc/redoubt/authority/authority");
-    assert_eq!(container["env"][1]["valueFrom"]["secretKeyRef"]["name"], "shop-password");
+    assert_eq!(deployment["template"]["spec"]["serviceAccountName"], "cloud");
     assert!(of_kind(&own("{}").unwrap(), "Deployment").is_empty());
 }
 
@@ -256,9 +255,10 @@ fn clients_find_a_cluster_once_its_backup_is_restored() {
     assert_eq!((closed(&group), keeps(&group)), (all, 0.into()));
     let pod = restorer(&group).unwrap();
     let container = &pod.spec.as_ref().unwrap().containers[0];
-    let expected = "redoubt backup restore /backups/old shop-headless.a.svc:6379 --flush --to 7 --tls \
+    let expected = "redoubt backup restore /backups/old shop-headless.a.svc.cluster.local:6379 --flush --to 7 --tls \
                     --cacert /etc/redoubt/tls/ca.crt --cert /etc/redoubt/tls/tls.crt --key /etc/redoubt/tls/tls.key \
-                    --sni shop-0-0.shop-headless.a.svc";
+                    --sni shop-0-0.shop-headless.a.svc.cluster.local \
+                    --user redoubt-internal --password-file /etc/redoubt/internal/password";
     assert_eq!(container.command.as_ref().unwrap().join(" "), expected);
     // A shard of the backup may be larger than one of the group.
     assert!(container.resources.as_ref().unwrap().limits.is_none());
@@ -297,4 +297,46 @@ fn a_network_policy_lets_clients_reach_whatever_services_lead_to() {
     let rules = policy.data["spec"]["ingress"].as_array().unwrap();
     assert!(rules.iter().all(|rule| rule.get("from").is_some()));
     assert!(of_kind(&own("{}").unwrap(), "NetworkPolicy").is_empty());
+}
+
+/// The running pods of such a group mount these objects and announce these names.
+#[test]
+fn a_group_of_format_version_2_keeps_its_names() {
+    let mut group = own("{networkPolicy: {enabled: true}}").unwrap();
+    for (domain, name) in [(Some("cluster.local"), "shop-redoubt"), (None, "shop")] {
+        group.environment.domain = domain.map(str::to_owned);
+        for kind in ["ConfigMap", "ServiceAccount", "Role", "RoleBinding", "NetworkPolicy"] {
+            assert_eq!(names(&of_kind(&group, kind)), [name], "{kind}");
+        }
+        assert_eq!(group.lease(), name);
+    }
+    assert_eq!(group.host(&group.members()[0]), "shop-0.shop-headless.a.svc");
+}
+
+#[test]
+fn every_container_has_the_limits_that_a_quota_requires() {
+    let spec = "{servers: 2, resources: {limits: {memory: 1Gi, cpu: 1}}, exporter: {enabled: true}, backup: {claim: a}}";
+    let group = own(spec).unwrap();
+    let specs =
+        group.members().into_iter().map(|member| serde_json::json!(pod(&group, &member).spec));
+    let backup = of_kind(&group, "Deployment")[0].data["spec"]["template"]["spec"].clone();
+    for spec in specs.chain([backup]) {
+        for container in spec["containers"].as_array().unwrap() {
+            let limits = &container["resources"]["limits"];
+            assert!(limits["memory"].is_string() && limits["cpu"].is_string(), "{container}");
+        }
+    }
+}
+
+#[test]
+fn a_default_deny_namespace_still_allows_dns_peers_and_the_api_server() {
+    let spec =
+        |spec: &str| of_kind(&own(spec).unwrap(), "NetworkPolicy").remove(0).data["spec"].take();
+    let egress = spec("{networkPolicy: {enabled: true}}")["egress"].to_string();
+    for needed in ["redoubt.io/group", ":53,", ":443,", ":6443,"] {
+        assert!(egress.contains(needed), "{needed}: {egress}");
+    }
+    let sidecar =
+        "{networkPolicy: {enabled: true}, podTemplate: {spec: {containers: [{name: log}]}}}";
+    assert_eq!(spec(sidecar)["policyTypes"], serde_json::json!(["Ingress"]));
 }

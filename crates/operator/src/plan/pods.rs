@@ -120,8 +120,9 @@ pub(super) fn grow_claims(scene: &Scene<'_>) -> Option<Step> {
     let bytes = scene.wanted.claim_bytes?;
     scene.members().find_map(|member| {
         let name = member.claim.as_ref()?;
-        let is_small = scene.seen.claims.get(name)?.bytes < bytes;
-        is_small.then(|| Step::GrowClaim { claim: name.clone(), bytes })
+        let claim = scene.seen.claims.get(name)?;
+        (claim.bytes < bytes && claim.growth_error.is_none())
+            .then(|| Step::GrowClaim { claim: name.clone(), bytes })
     })
 }
 

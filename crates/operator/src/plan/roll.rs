@@ -40,7 +40,28 @@ pub(super) fn roll(scene: &Scene<'_>) -> Option<Step> {
         Some(((scene.is_primary(&member.name), serves, !member.is_witness, number), member, why))
     });
     let (_, member, why) = outdated.min_by_key(|(order, ..)| *order)?;
-    scene.take_away(&member.name, &why)
+    let (name, pod) = (&member.name, scene.pod(&member.name)?);
+    // Old pods that do not serve would wait for each other forever. They still go one at a time.
+    let is_spare = pod.stage != Stage::Ready && !scene.is_primary(name) && scene.is_replaced(name);
+    let is_under_way = |other: &Member| {
+        scene
+            .pod(&other.name)
+            .is_none_or(|pod| !Scene::is_whole(pod) && reason(scene, other, pod).is_none())
+    };
+    if is_spare && scene.lacking(Some(name)).is_some() && !scene.serving().any(is_under_way) {
+        return Some(remove(name, pod, &why, false));
+    }
+    scene.take_away(name, &why)
+}
+
+/// Whether a server without replicas is outdated only because the operator has changed. Replacing it would interrupt its clients,
+/// and lose its data if it has no volume, so the user chooses the time.
+pub(super) fn awaits_restart(scene: &Scene<'_>, member: &Member, pod: &Pod) -> bool {
+    let wanted = scene.wanted;
+    let former = wanted.former.as_ref().and_then(|former| former.of.get(&member.name));
+    wanted.replicas == 0
+        && former == wanted.templates.of.get(&member.name)
+        && is_outdated(scene, member, pod)
 }
 
 /// All pods are as the manifest describes them, and serve: this is what a bad one goes back to.
@@ -64,7 +85,7 @@ fn reason(scene: &Scene<'_>, member: &Member, pod: &Pod) -> Option<String> {
     if pod.stage == Stage::Ending {
         return None;
     }
-    if is_outdated(scene, member, pod) {
+    if is_outdated(scene, member, pod) && !awaits_restart(scene, member, pod) {
         return Some("its template has changed".to_owned());
     }
     if pod.is_old {

@@ -101,7 +101,11 @@ impl<'a> Scene<'a> {
     /// It serves, and has all data that it should have.
     pub(super) fn is_whole(pod: &Pod) -> bool {
         let is_in_sync = pod.report.as_ref().is_some_and(|report| report.is_in_sync);
-        pod.stage == Stage::Ready && (pod.is_witness || is_in_sync)
+        pod.stage == Stage::Ready && (pod.is_witness || is_in_sync) && !Scene::has_stale_name(pod)
+    }
+
+    fn has_stale_name(pod: &Pod) -> bool {
+        pod.report.as_ref().is_some_and(|report| report.has_stale_name)
     }
 
     /// It will not serve by itself any more.
@@ -120,10 +124,18 @@ impl<'a> Scene<'a> {
             None => Some(format!("{name} is not there")),
             Some(pod) if Scene::is_whole(pod) => None,
             Some(pod) => Some(match &pod.stage {
-                Stage::Starting => format!("{name} starts"),
+                Stage::Starting => {
+                    match pod.report.as_ref().and_then(|report| report.problem.as_ref()) {
+                        Some(problem) => format!("{name} is not ready: {problem}"),
+                        None => format!("{name} starts"),
+                    }
+                }
                 Stage::Stuck(reason) => format!("{name} does not start: {reason}"),
                 Stage::Ending | Stage::Ended => format!("{name} ends"),
                 Stage::Ready if pod.report.is_none() => format!("{name} does not answer"),
+                Stage::Ready if Scene::has_stale_name(pod) => {
+                    format!("the DNS name of {name} does not resolve to its address yet")
+                }
                 Stage::Ready => format!("{name} does not have all data yet"),
             }),
         });

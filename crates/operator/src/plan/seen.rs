@@ -88,6 +88,8 @@ pub struct Claim {
     pub needs_restart: bool,
     /// Kubernetes would delete it with something else, though the manifest does not ask for that.
     pub is_tied: bool,
+    /// Why it cannot grow to the wanted size.
+    pub growth_error: Option<String>,
 }
 
 /// What must not be forgotten between two steps.
@@ -156,6 +158,7 @@ pub enum Stage {
 
 /// A pod.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct Pod {
     /// Tells it from others of its name.
     pub uid: String,
@@ -167,6 +170,8 @@ pub struct Pod {
     pub is_old: bool,
     /// It has no data.
     pub is_witness: bool,
+    /// It is not labelled as a primary, so the Service for writes does not route to it.
+    pub lacks_primary_label: bool,
     /// How far it has come.
     pub stage: Stage,
     /// How long it has been so, by the clock of the one who looks.

@@ -1,6 +1,6 @@
 //! What is told of a group: its conditions, as Kubernetes has them.
 
-use super::{Claim, Patience, Restoring, Scene, Seen, Step, Wanted, awaits_backup, restore};
+use super::{Claim, Patience, Restoring, Scene, Seen, Step, Wanted, awaits_backup, restore, roll};
 use wireclient::slots::SLOTS;
 
 /// Why clients do not find a new group yet.
@@ -24,7 +24,7 @@ pub fn conditions(wanted: &Wanted, seen: &Seen, step: &Step) -> Vec<Condition> {
     let scene = Scene { wanted, seen, patience: &Patience::default() };
     let lacking = scene.lacking(None);
     let is_ready = !wanted.is_stopped && lacking.is_none() && lacks_primary(&scene).is_none();
-    let missing = lacks_primary(&scene).or(lacking).unwrap_or_default();
+    let missing = lacks_primary(&scene).into_iter().chain(lacking).collect::<Vec<_>>().join("; ");
     let (reason, message) = match step {
         _ if wanted.is_stopped => ("Stopped", "the manifest wants no servers".to_owned()),
         _ if is_ready => ("AllServe", "all pods serve".to_owned()),
@@ -43,6 +43,8 @@ pub fn conditions(wanted: &Wanted, seen: &Seen, step: &Step) -> Vec<Condition> {
         primary_available(&scene),
         told("RolloutStalled", "PodDoesNotStart", scene.is_refused().then(|| stalled(&scene))),
         told("VolumeShrinkRefused", "VolumesOnlyGrow", shrinks(&scene)),
+        told("VolumeExpansionFailed", "Rejected", growth_error(seen)),
+        told("RestartPending", "OperatorUpgraded", restart_pending(&scene)),
         told(
             "SettingsRefused",
             "ServerRefuses",
@@ -112,7 +114,10 @@ fn lacks_primary(scene: &Scene<'_>) -> Option<String> {
         return None;
     }
     if scene.wanted.shards.is_none() {
-        return scene.primary().is_none().then(|| "no server takes writes".to_owned());
+        let Some(primary) = scene.primary() else {
+            return Some("no server takes writes".to_owned());
+        };
+        return unrouted(scene, primary);
     }
     let views = scene.seen.pods.values().filter_map(|pod| pod.view.as_ref());
     let served: usize = views.map(|view| view.me.slots.len()).sum();
@@ -120,7 +125,34 @@ fn lacks_primary(scene: &Scene<'_>) -> Option<String> {
     if missing > 0 {
         return Some(format!("{missing} slots have no server"));
     }
-    awaits_backup(scene.wanted, scene.seen).then(|| AWAITED.to_owned())
+    let mut primaries = scene.seen.pods.keys().filter(|name| scene.is_primary(name));
+    let awaited = awaits_backup(scene.wanted, scene.seen).then(|| AWAITED.to_owned());
+    awaited.or_else(|| primaries.find_map(|name| unrouted(scene, name)))
+}
+
+/// Why the Service does not route to a primary.
+fn unrouted(scene: &Scene<'_>, name: &str) -> Option<String> {
+    let pod = scene.pod(name).filter(|pod| pod.lacks_primary_label)?;
+    let problem = pod.report.as_ref().and_then(|report| report.problem.as_deref());
+    let cause = problem.unwrap_or("the pod has not been labelled as the primary yet");
+    Some(format!("the Service has no endpoint for the primary {name}: {cause}"))
+}
+
+fn growth_error(seen: &Seen) -> Option<String> {
+    let mut claims = seen.claims.iter();
+    claims.find_map(|(name, claim)| {
+        Some(format!("cannot expand {name}: {}", claim.growth_error.as_ref()?))
+    })
+}
+
+fn restart_pending(scene: &Scene<'_>) -> Option<String> {
+    let (member, _) =
+        scene.manned().find(|(member, pod)| roll::awaits_restart(scene, member, pod))?;
+    Some(format!(
+        "{} was created by an earlier operator and has no replica to take over; run `kubectl redoubt restart` when an \
+         interruption is acceptable",
+        member.name
+    ))
 }
 
 fn stalled(scene: &Scene<'_>) -> String {

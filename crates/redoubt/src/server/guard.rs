@@ -12,6 +12,7 @@ use conf::Settings;
 use own::Own;
 pub(crate) use own::interfaces;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 use wireclient::tls::Connector;
@@ -22,8 +23,8 @@ use wireclient::{Client, ClientError};
 pub(crate) struct Beside {
     /// Where our sentinel listens.
     pub(crate) addresses: Vec<SocketAddr>,
-    /// Its password, empty for none.
-    pub(crate) password: String,
+    /// The settings of the server, which determine the credentials.
+    pub(crate) settings: Arc<Settings>,
     /// What encrypts the links between nodes, if anything does.
     pub(crate) encryption: Option<Connector>,
 }
@@ -32,8 +33,22 @@ impl Beside {
     /// Connects to it, if it answers.
     pub(crate) fn connect(&self) -> Option<Client> {
         let mut addresses = self.addresses.iter().map(|&address| reachable(address));
-        addresses
-            .find_map(|address| connect(&address, self.encryption.as_ref(), ("", &self.password)))
+        addresses.find_map(|address| self.connect_to(&address))
+    }
+
+    /// Connects to a sentinel of the group.
+    fn connect_to(&self, address: &HostPort) -> Option<Client> {
+        let settings = &self.settings;
+        let (user, password) = match settings.sentinel_requirepass.string() {
+            // The sentinels require a user of their servers.
+            own if own.is_empty()
+                && settings.sentinel_open_discovery.get() == conf::OpenDiscovery::No =>
+            {
+                (settings.masteruser.string(), settings.masterauth.string())
+            }
+            own => (String::new(), own),
+        };
+        connect(address, self.encryption.as_ref(), (&user, &password))
     }
 }
 
@@ -72,7 +87,7 @@ fn answer(settings: &Settings, beside: &Beside, question: &Question) -> Option<R
     };
     let mut client = match &question.to {
         Peer::OwnSentinel => beside.connect(),
-        Peer::Sentinel(address) => connect(address, "", &beside.password),
+        Peer::Sentinel(address) => beside.connect_to(address),
         Peer::Server(address) => {
             connect(address, &settings.masteruser.string(), &settings.masterauth.string())
         }
@@ -133,7 +148,7 @@ mod tests {
         let handle = sentinel::start(options).unwrap();
         let beside = Beside {
             addresses: handle.addresses().to_vec(),
-            password: String::new(),
+            settings: Arc::default(),
             encryption: None,
         };
         let verdict = ask(&settings, &beside, Head::default(), (RunId::zero(), 0));

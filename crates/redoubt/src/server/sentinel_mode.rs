@@ -16,11 +16,15 @@ use std::thread;
 const CRASH_STATUS: i32 = 99;
 
 /// What the guard must know of the sentinel that runs beside this server.
-pub(crate) fn beside(settings: &Settings, handle: &sentinel::Handle, tls: &Tls) -> guard::Beside {
+pub(crate) fn beside(
+    settings: &Arc<Settings>,
+    handle: &sentinel::Handle,
+    tls: &Tls,
+) -> guard::Beside {
     let encrypts = settings.tls_replication.get();
     guard::Beside {
         addresses: handle.addresses().to_vec(),
-        password: settings.sentinel_requirepass.string(),
+        settings: Arc::clone(settings),
         encryption: encrypts.then(|| tls.keeper().connector().ok()).flatten(),
     }
 }

@@ -45,6 +45,8 @@ pub enum Kind {
 pub struct Place {
     kind: Kind,
     folder: PathBuf,
+    /// The address at which an S3 server listens.
+    host: &'static str,
     port: u16,
     process: Option<Process>,
 }
@@ -55,9 +57,17 @@ impl Place {
     /// # Errors
     /// When its program cannot be had, or does not serve.
     pub fn start(kind: Kind, folder: &Path) -> Outcome<Place> {
+        Place::start_at(kind, folder, "127.0.0.1")
+    }
+
+    /// The same, with an S3 server at another address of this machine.
+    ///
+    /// # Errors
+    /// See [`Place::start`].
+    pub fn start_at(kind: Kind, folder: &Path, host: &'static str) -> Outcome<Place> {
         fs::create_dir_all(folder.join("data"))?;
         let port = ports::free(SEAWEED_PORTS)?;
-        let mut place = Place { kind, folder: folder.to_path_buf(), port, process: None };
+        let mut place = Place { kind, folder: folder.to_path_buf(), host, port, process: None };
         place.revive()?;
         match kind {
             Kind::Folder => {}
@@ -88,7 +98,7 @@ impl Place {
     /// What the environment of `redoubt backup` says of it.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let port = self.port + u16::from(self.kind == Kind::S3) * 6;
-        let address = format!("http://127.0.0.1:{port}");
+        let address = format!("http://{}:{port}", self.host);
         let word = str::to_owned;
         match self.kind {
             Kind::Folder => Vec::new(),
@@ -130,7 +140,7 @@ impl Place {
         let command = if self.kind == Kind::S3 { self.seaweedfs()? } else { self.azurite()? };
         self.process = Some(Process::start(command, &self.folder.join("store.log"))?);
         let port = self.port + u16::from(self.kind == Kind::S3) * 6;
-        wait::until("a store", START_MS, || page::ask("127.0.0.1", port, "GET /").ok())?;
+        wait::until("a store", START_MS, || page::ask(self.host, port, "GET /").ok())?;
         Ok(())
     }
 
@@ -139,6 +149,7 @@ impl Place {
         let users = self.folder.join("users.json");
         fs::write(&users, SEAWEED_USERS)?;
         command.args(["server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-filer", "-s3"]);
+        command.arg(format!("-s3.ip.bind={}", self.host));
         command.args(["-volume.max=0", "-master.volumeSizeLimitMB=1000", "-s3.port.iceberg=0"]);
         command.arg(format!("-dir={}", self.folder.join("data").display()));
         command.arg(format!("-s3.config={}", users.display()));

@@ -1,18 +1,17 @@
 //! Groups whose backups lie in a claim are deleted with their data, and others begin with them.
 
 use super::login::Login;
-use super::space::Space;
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer, Written};
-use super::{drills, mortal, operator};
+use super::{cluster, drills, mortal, operator};
+use crate::backups::place::{Kind, Place};
 use crate::failure::{Failure, Outcome, ensure};
 use crate::{page, wait, workspace};
 use base::clock;
-use std::{fs, thread};
+use std::thread;
 
-/// How long a group may take until all of it is there.
-const READY_MS: u64 = 60_000;
 /// How long it may take until a new group has its backup.
-const RESTORED_MS: u64 = 180_000;
+const RESTORED_MS: u64 = 480_000;
 /// Nothing happens to the group before it is deleted.
 const GAP_MS_MAX: u64 = 1_000;
 /// A shard elects a new primary within that.
@@ -27,23 +26,23 @@ const SHOP: &str = "redoubt.io/group=shop";
 pub fn restored(space: &Space) -> Outcome {
     space.apply(include_str!("manifests/backup.yaml"))?;
     space.ready(SHOP, 3, READY_MS)?;
-    let writer = Writer::start(&space.name, Way::Service("shop", 6379), login(space, "shop")?)?;
+    let writer = Writer::start(&space.name, Way::Service("shop", 6379), space.login("shop")?)?;
     is_kept(space)?;
     let written = writer.written();
     writer.finish(GAP_MS_MAX * space.patience)?;
     let count = |login: &Login, service: &str| {
         login.ask(&format!("{service}.{}.svc.cluster.local", space.name), &["DBSIZE"])
     };
-    let all = count(&login(space, "shop")?, "shop")?;
+    let all = count(&space.login("shop")?, "shop")?;
     has_everything(space)?;
     let events = space.kubectl(&["get", "events", "-o=jsonpath={.items[*].reason}"])?;
     ensure(events.contains("BackedUp"), || format!("no event tells of the backup: {events}"))?;
     is_lost(space)?;
     space.apply(include_str!("manifests/restore.yaml"))?;
     space.ready("redoubt.io/group=again", 3, READY_MS)?;
-    let found = count(&login(space, "again")?, "again")?;
+    let found = count(&space.login("again")?, "again")?;
     ensure(found == all, || format!("of {all} keys there are {found}"))?;
-    let policy = space.field("networkpolicy/again", "{.spec.policyTypes}");
+    let policy = space.field("networkpolicy/again-redoubt", "{.spec.policyTypes}");
     ensure(policy.contains("Ingress"), || "there is no network policy".to_owned())?;
     let spread = include_str!("manifests/restore.yaml").replace("name: again", "name: spread");
     space.apply(&spread.replace("spec:", "spec:\n  shards: 3\n  servers: 1"))?;
@@ -54,7 +53,31 @@ pub fn restored(space: &Space) -> Outcome {
         &condition("Restored"),
         is_true,
     )?;
-    written.is_at(Way::Service("spread", 6379), login(space, "spread")?, READY_MS)
+    written.is_at(Way::Service("spread", 6379), space.login("spread")?, READY_MS)
+}
+
+/// Backup to an S3 server and restore from it, with a service account as for workload identity.
+///
+/// # Errors
+/// When a write is missing.
+pub fn in_object_store(space: &Space) -> Outcome {
+    let place = Place::start_at(Kind::S3, &workspace::scratch("kubernetes-s3")?, cluster::ADDRESS)?;
+    let variables: Vec<String> =
+        place.variables().iter().map(|(name, value)| format!("{name}: '{value}'")).collect();
+    space.object("v1", "Secret", "s3", &format!("stringData: {{{}}}", variables.join(", ")))?;
+    space.kubectl(&["create", "serviceaccount", "cloud"])?;
+    let store = format!("{{store: '{}', access: s3, serviceAccountName: cloud}}", place.name());
+    space.group("shop", &format!("servers: 2, storage: {{size: 1Gi}}, backup: {store}"))?;
+    space.condition("redoubt/shop", "Ready", "True")?;
+    let writer = Writer::start(&space.name, Way::Service("shop", 6379), space.login("shop")?)?;
+    is_kept(space)?;
+    let written = writer.written();
+    writer.finish(GAP_MS_MAX * space.patience)?;
+    has_everything(space)?;
+    is_lost(space)?;
+    space.group("again", &format!("storage: {{size: 1Gi}}, restore: {store}"))?;
+    space.condition("redoubt/again", "Ready", "True")?;
+    written.is_at(Way::Service("again", 6379), space.login("again")?, READY_MS)
 }
 
 /// A group with shards loses a primary and gets another shard while clients write. A new one with fewer shards begins with its
@@ -65,10 +88,9 @@ pub fn restored(space: &Space) -> Outcome {
 pub fn resharded(space: &Space) -> Outcome {
     space.apply(include_str!("manifests/shards.yaml"))?;
     space.ready(SHOP, 6, READY_MS)?;
-    let authority = workspace::scratch("kubernetes-authority")?.join("shop.crt");
-    fs::write(&authority, space.secret("shop-tls", "ca.crt")?)?;
+    let authority = space.file("ca.crt", &space.secret("shop-tls", "ca.crt")?)?;
     let name = Some(format!("shop.{}.svc", space.name));
-    let known = Login { authority: Some(authority), name, ..login(space, "shop")? };
+    let known = Login { authority: Some(authority), name, ..space.login("shop")? };
     let ways = ["shop", "shop-master", "shop-replicas"].map(|service| Way::Service(service, 6379));
     let writers = ways.map(|way| Writer::start(&space.name, way, known.clone()));
     let writers = writers.into_iter().collect::<Outcome<Vec<_>>>()?;
@@ -120,11 +142,6 @@ fn restored_by_mortals(space: &Space) -> Outcome {
 
 fn is_true(status: &str) -> bool {
     status == "True"
-}
-
-fn login(space: &Space, group: &str) -> Outcome<Login> {
-    let password = Some(space.secret(&format!("{group}-password"), "password")?);
-    Ok(Login { password, ..Login::default() })
 }
 
 fn condition(kind: &str) -> String {

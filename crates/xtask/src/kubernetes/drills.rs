@@ -1,17 +1,15 @@
 //! What happens to groups in the field, each time with clients that write: one through the service of the primary, one
 //! that asks the sentinels. Nothing that they were told is written may be lost, and no claim may go.
 
+use super::cluster::{self, Fault, signal_api_server, signal_pod};
 use super::login::Login;
 use super::operator;
-use super::space::{Space, kubectl};
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer};
 use crate::failure::{Outcome, ensure};
-use crate::process::signal_process;
 use crate::wait;
 use rustix::process::Signal;
-use std::path::Path;
 use std::time::Duration;
-use std::{env, fs};
 
 /// A group of three, which the drills use.
 pub const MANIFEST: &str = include_str!("manifests/drill.yaml");
@@ -22,10 +20,8 @@ pub const SERVERS: &str =
     "app.kubernetes.io/component=redis,redisfailovers.databases.spotahome.com/name=drill";
 /// Of the pod that takes writes.
 const PRIMARY: &str = "redisfailovers-role=master";
-/// How long a group may take until all of it is there.
-pub const READY_MS: u64 = 60_000;
 /// How long it may take until the pod of the new primary is labelled as that.
-const LABELLED_MS: u64 = 20_000;
+const LABELLED_MS: u64 = 60_000;
 
 /// Clients write to three servers while `happens`. Who uses the service never waits for longer than the first of `gaps_ms_max`,
 /// who asks sentinels for longer than the second.
@@ -135,7 +131,7 @@ pub fn deleted(space: &Space) -> Outcome {
 /// # Errors
 /// See [`killed`].
 pub fn node_lost(space: &Space) -> Outcome {
-    without_node(space, "crash")
+    without_node(space, Fault::Crash)
 }
 
 /// Nobody hears from the primary's node for a while, though it runs.
@@ -143,19 +139,27 @@ pub fn node_lost(space: &Space) -> Outcome {
 /// # Errors
 /// See [`killed`].
 pub fn node_silent(space: &Space) -> Outcome {
-    without_node(space, "silent")
+    without_node(space, Fault::Partition)
 }
 
-fn without_node(space: &Space, fault: &str) -> Outcome {
+fn without_node(space: &Space, fault: Fault) -> Outcome {
     drill(space, [10_000; 2], || {
         let old = primary(space)?;
         let node = space.field(&format!("pod/{old}"), "{.spec.nodeName}");
-        kubectl(&["annotate", "node", &node, &format!("testbed/fault={fault}")])?;
-        let another = wait::until("another primary", READY_MS, || {
-            primary(space).ok().filter(|new| *new != old).map(drop)
-        });
-        kubectl(&["annotate", "node", &node, "testbed/fault-"])?;
-        another?;
+        cluster::with_fault(&[&node], fault, || {
+            wait::until("another primary", READY_MS, || {
+                primary(space).ok().filter(|new| *new != old)
+            })?;
+            // Until the control plane has noticed.
+            let ready = "{.status.conditions[?(@.type=='Ready')].status}";
+            space.until(
+                "a pod that is not ready",
+                READY_MS,
+                &format!("pod/{old}"),
+                ready,
+                |status| status != "True",
+            )
+        })?;
         space.ready(SERVERS, 3, READY_MS)
     })
 }
@@ -168,9 +172,7 @@ pub fn without_operator(space: &Space) -> Outcome {
     drill(space, [2_000; 2], || {
         operator::send_away()?;
         // Its container is started again by its node; nobody else would make it a new pod.
-        let fault = "testbed/fault=crash";
-        let survived =
-            survived(space, |old| space.kubectl(&["annotate", "pod", old, fault]).map(drop));
+        let survived = survived(space, |old| signal_pod(&space.name, old, "", Signal::KILL));
         operator::bring_back()?;
         survived
     })
@@ -198,11 +200,11 @@ fn silence(space: &Space, span: Duration) -> Outcome {
     drill(space, [span_ms + 10_000, 5_000], || {
         let old = primary(space)?;
         signal_api_server(Signal::STOP)?;
-        let stopped = signal_processes(&space.name, &old, Signal::STOP);
+        let stopped = signal_pod(&space.name, &old, "", Signal::STOP);
         wait::pause(span);
         signal_api_server(Signal::CONT)?;
         stopped?;
-        signal_processes(&space.name, &old, Signal::CONT)?;
+        signal_pod(&space.name, &old, "", Signal::CONT)?;
         replaced(space, &old)
     })
 }
@@ -216,7 +218,7 @@ pub fn passed_on(space: &Space) -> Outcome {
     drill(space, [10_000, 5_000], || {
         let old = primary(space)?;
         signal_api_server(Signal::STOP)?;
-        let killed = signal_processes(&space.name, &old, Signal::KILL);
+        let killed = signal_pod(&space.name, &old, "", Signal::KILL);
         wait::pause(Duration::from_secs(30));
         signal_api_server(Signal::CONT)?;
         killed?;
@@ -224,27 +226,19 @@ pub fn passed_on(space: &Space) -> Outcome {
     })
 }
 
-/// The API server, whose id is in a file beside the kubeconfig.
-fn signal_api_server(signal: Signal) -> Outcome {
-    let kubeconfig = env::var("KUBECONFIG")?;
-    let id = fs::read_to_string(Path::new(&kubeconfig).with_file_name("apiserver.pid"))?;
-    ensure(signal_process(id.trim().parse()?, signal), || "there is no API server".to_owned())
-}
-
-/// Sends a signal to all processes of a pod, without asking the API server.
-fn signal_processes(namespace: &str, pod: &str, signal: Signal) -> Outcome {
-    let (pod, namespace) = (format!("POD_NAME={pod}"), format!("POD_NAMESPACE={namespace}"));
-    let mut count = 0;
-    for entry in fs::read_dir("/proc")?.flatten() {
-        let environment = fs::read(entry.path().join("environ")).unwrap_or_default();
-        let has =
-            |wanted: &str| environment.split(|byte| *byte == 0).any(|at| at == wanted.as_bytes());
-        let id = entry.file_name().to_str().and_then(|name| name.parse().ok());
-        if has(&pod) && has(&namespace) && id.is_some_and(|id| signal_process(id, signal)) {
-            count += 1;
-        }
-    }
-    ensure(count > 0, || format!("{pod} has no processes"))
+/// The primary's server hangs. Another one takes over, and the kubelet restarts it.
+///
+/// # Errors
+/// See [`killed`].
+pub fn hung(space: &Space) -> Outcome {
+    drill(space, [10_000; 2], || {
+        let old = primary(space)?;
+        signal_pod(&space.name, &old, "/usr/bin/redoubt ", Signal::STOP)?;
+        let restarts = "{.status.containerStatuses[0].restartCount}";
+        space
+            .until("a restart", READY_MS, &format!("pod/{old}"), restarts, |count| count == "1")?;
+        replaced(space, &old)
+    })
 }
 
 /// All pods are deleted at once.

@@ -8,12 +8,14 @@ use std::time::Duration;
 use wireclient::{Address, Client, Secure};
 
 /// How long a client waits for a reply, and for a connection.
-const PATIENCE: Duration = Duration::from_millis(500);
+const PATIENCE: Duration = Duration::from_secs(2);
 
 /// What a client knows.
 #[derive(Clone, Debug, Default)]
 pub struct Login {
-    /// The password of the default user.
+    /// The user, if not `default`.
+    pub user: Option<&'static str>,
+    /// Its password.
     pub password: Option<String>,
     /// The file with the authority of the servers' certificates, if connections are encrypted.
     pub authority: Option<PathBuf>,
@@ -33,7 +35,9 @@ impl Login {
     pub fn enter(&self, host: &str, port: u16) -> Outcome<Client> {
         let mut client = self.open(host, port)?;
         if let Some(password) = &self.password {
-            accepted(client.call(&["AUTH", password.as_str()])?)?;
+            let words: Vec<&str> =
+                ["AUTH"].into_iter().chain(self.user).chain([password.as_str()]).collect();
+            accepted(client.call(&words)?)?;
         }
         Ok(client)
     }

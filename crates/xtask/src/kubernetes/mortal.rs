@@ -1,9 +1,9 @@
 //! The operator dies behind each of its calls that change something. Whoever comes next goes on from what there is.
 
-use super::drills::{self, MANIFEST, READY_MS, SERVERS};
+use super::drills::{self, MANIFEST, SERVERS};
 use super::login::Login;
 use super::operator;
-use super::space::{Space, logs};
+use super::space::{READY_MS, Space, logs};
 use super::writer::{Way, Writer};
 use crate::failure::{Failure, Outcome};
 use crate::process::Process;
@@ -61,7 +61,13 @@ pub fn follow(space: &Space, what: &str, holds: impl Fn() -> bool) -> Outcome {
     let log = logs()?.join(format!("{}_operators.log", space.name));
     for changes in 1..=CHANGES_MAX {
         let mut command = Command::new(workspace::target().join("debug/redoubt-operator"));
-        command.args(["run", "--metrics=-", "--namespace", &space.name]);
+        command.args([
+            "run",
+            "--cluster-domain=cluster.local",
+            "--metrics=-",
+            "--namespace",
+            &space.name,
+        ]);
         command.args(["--end-after", &changes.to_string()]);
         // None has to wait for the lease of the last one, as in a container that is started again.
         command.env("POD_NAME", "mortal").env("POD_NAMESPACE", &space.name);

@@ -1,18 +1,17 @@
 //! Two groups in one namespace, whose sentinels call their primaries the same, get each other's addresses.
 
 use super::login::Login;
-use super::operator;
-use super::space::{Space, logs};
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer};
+use super::{cluster, operator};
 use crate::failure::{Outcome, ensure};
+use crate::wait;
 use std::collections::HashMap;
-use std::fs;
+use std::time::Duration;
 
 /// The groups, with the services that lead to their primaries.
 const GROUPS: [(&str, &str); 2] = [("one", "rfrm-one"), ("two", "rfrm-two")];
 const MANIFEST: &str = include_str!("manifests/neighbour.yaml");
-/// How long both may take until all of them is there, which clients wait for.
-const READY_MS: u64 = 90_000;
 /// How often they are deleted until an address has gone to the other group; nine times in ten once is enough.
 const TURNS: usize = 5;
 
@@ -36,8 +35,14 @@ pub fn swapped(space: &Space) -> Outcome {
         // Addresses are free before anybody asks for one.
         operator::send_away()?;
         let deleted = space.kubectl(&["delete", "pods", "--all", "--force", "--grace-period=0"]);
+        // The kubelets release the addresses after the API objects are gone.
+        let released = wait::until("released addresses", READY_MS, || {
+            before.keys().all(|address| Login::default().open(address, 6379).is_err()).then_some(())
+        });
+        wait::pause(Duration::from_secs(5));
+        cluster::reuse_addresses()?;
         operator::bring_back()?;
-        deleted?;
+        deleted.and(released)?;
         ready(space)?;
         let now = pods(space)?;
         let has_moved = |(address, group): &(&String, &String)| {
@@ -81,15 +86,9 @@ fn pods(space: &Space) -> Outcome<HashMap<String, String>> {
 /// No server and no sentinel of `group` has ever known one of `other`: they log whom they meet.
 fn apart(space: &Space, group: &str, other: &str) -> Outcome {
     let (own, foreign) = (format!("rfr-{group}-"), format!("rfr-{other}-"));
-    let mut has_met = false;
-    for entry in fs::read_dir(logs()?)?.flatten() {
-        let name = entry.file_name().display().to_string();
-        if name.starts_with(&format!("{}_{own}", space.name)) {
-            let text = String::from_utf8_lossy(&fs::read(entry.path())?).into_owned();
-            let meeting = text.lines().find(|line| line.contains(&foreign));
-            ensure(meeting.is_none(), || format!("{name}: {}", meeting.unwrap_or_default()))?;
-            has_met |= text.lines().any(|line| line.contains("+sentinel") && line.contains(&own));
-        }
-    }
-    ensure(has_met, || format!("no sentinel of {group} has logged whom it met"))
+    let log =
+        space.kubectl(&["logs", "--tail=-1", &format!("--selector=redoubt.io/group={group}")])?;
+    let meeting = log.lines().find(|line| line.contains(&foreign));
+    ensure(meeting.is_none(), || format!("{group}: {}", meeting.unwrap_or_default()))?;
+    ensure(log.contains(&own), || format!("{group} has not logged any of its members"))
 }

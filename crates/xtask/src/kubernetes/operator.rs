@@ -1,8 +1,8 @@
 //! The operator, installed as a user does, and sent away.
 
-use super::space::kubectl;
+use super::space::{READY_MS, kubectl};
 use crate::failure::Outcome;
-use crate::{run, setup, wait, workspace};
+use crate::{run, wait, workspace};
 use std::process::Command;
 
 /// Where it is, and what it is called there.
@@ -10,21 +10,39 @@ const SPACE: &str = "--namespace=redoubt-system";
 const NAME: &str = "redoubt-operator";
 /// One works, the other waits.
 const PODS: usize = 2;
-/// How long it may take until they are there, or gone.
-const READY_MS: u64 = 60_000;
 
 /// Installs it with Helm, and waits until it is there.
 ///
 /// # Errors
 /// When the chart is refused, or its pods do not start.
 pub fn install() -> Outcome {
-    let mut helm = Command::new(setup::kubernetes::find()?.join("helm"));
-    helm.args(["install", NAME, SPACE, "--create-namespace"]);
-    // The definitions are there already, for the controllers to know them.
-    helm.args(["--take-ownership", "--force-conflicts"]);
-    helm.arg(workspace::root().join("deploy/helm/redoubt-operator"));
-    run::output(&mut helm)?;
+    deploy(env!("CARGO_PKG_VERSION"))
+}
+
+/// Installs or upgrades it with the image of this tag.
+///
+/// # Errors
+/// See [`install`].
+pub fn deploy(tag: &str) -> Outcome {
+    let mut helm = Command::new("helm");
+    helm.args(["upgrade", "--install", NAME, SPACE, "--create-namespace", "--force-conflicts"]);
+    helm.args(["--set", &format!("image.tag={tag}")]);
+    run::output(helm.arg(workspace::root().join("deploy/helm/redoubt-operator")))?;
+    kubectl(&[SPACE, "rollout", "status", "deployment", NAME, "--timeout=4m"])?;
     running(PODS)
+}
+
+/// The restart counts of its pods.
+///
+/// # Errors
+/// When the API server does not answer.
+pub fn restarts() -> Outcome<String> {
+    kubectl(&[
+        SPACE,
+        "get",
+        "pods",
+        "-o=jsonpath={.items[*].status.containerStatuses[*].restartCount}",
+    ])
 }
 
 /// Ends all of its pods.

@@ -1,7 +1,7 @@
 //! Servers as people run them without an operator: a set of pods with claims, a service, probes.
 
 use super::login::Login;
-use super::space::Space;
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer};
 use crate::failure::Outcome;
 
@@ -14,11 +14,11 @@ const MANIFEST: &str = include_str!("manifests/plain.yaml");
 /// When something is lost, or the server does not come back.
 pub fn serve(space: &Space) -> Outcome {
     space.apply(MANIFEST)?;
-    space.ready("app=redis", 1, 60_000)?;
+    space.ready("app=redis", 1, READY_MS)?;
     let writer = Writer::start(&space.name, Way::Service("redis", 6379), Login::default())?;
     let address = space.field("pod/redis-0", "{.status.podIP}");
     space.kubectl(&["delete", "pod", "redis-0", "--wait=false"])?;
-    space.until("a new pod", 60_000, "pod/redis-0", "{.status.podIP}", |now| {
+    space.until("a new pod", READY_MS, "pod/redis-0", "{.status.podIP}", |now| {
         !now.is_empty() && now != address
     })?;
     writer.goes_on(30_000)?;

@@ -1,18 +1,15 @@
 //! Secrets of a group change while clients write and replicas follow, and nobody is sent away.
 
 use super::login::Login;
-use super::space::Space;
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer};
 use crate::failure::{Outcome, ensure};
-use crate::{wait, workspace};
+use crate::wait;
 use serde_json::json;
-use std::fs;
 use wireclient::tls::authority::{Authority, Term};
 
 /// All pods of the group.
 const SERVERS: &str = "redoubt.io/group=shop";
-/// How long it may take until all of them are there, or have what is new.
-const READY_MS: u64 = 60_000;
 /// Nothing stops here.
 const GAP_MS_MAX: u64 = 1_000;
 /// How long clients may wait when all pods are replaced, the primary's among them.
@@ -48,7 +45,8 @@ pub fn password(space: &Space) -> Outcome {
 pub fn another_password(space: &Space) -> Outcome {
     let login = |password: &str| Login { password: Some(password.into()), ..Login::default() };
     let (old, new) = (login("old"), login("new"));
-    space.apply(include_str!("manifests/password.yaml"))?;
+    // The old password has to stay valid during the whole rolling update.
+    space.apply(&include_str!("manifests/password.yaml").replace(r#""15""#, r#""900""#))?;
     space.ready(SERVERS, 3, READY_MS)?;
     let before = writers(space, &old)?;
     space.kubectl(&["create", "secret", "generic", "another", "--from-literal=password=new"])?;
@@ -72,8 +70,7 @@ pub fn another_password(space: &Space) -> Outcome {
 /// See [`password`].
 pub fn certificate(space: &Space) -> Outcome {
     let authority = Authority::new("drill")?;
-    let file = workspace::scratch("kubernetes-authority")?.join("drill.crt");
-    fs::write(&file, authority.certificate())?;
+    let file = space.file("ca.crt", authority.certificate())?;
     let issue = |name: &str| {
         let issued = authority.issue("drill", &[name], Term::Open)?;
         let files = json!({

@@ -2,21 +2,19 @@
 
 use super::drills;
 use super::login::Login;
-use super::space::Space;
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer};
 use crate::failure::{Failure, Outcome};
 use crate::wait;
 
-/// How long a group may take until all of it is there, or has everything.
-const READY_MS: u64 = 60_000;
 /// How long clients may wait when a primary dies.
 const GAP_MS_MAX: u64 = 10_000;
 
 /// Manifests that the API server refuses, and why.
 const REFUSED: [(&str, &str); 4] = [
-    ("{shards: 3, replicaOf: {addresses: ['a:1']}}", "cannot follow another one"),
+    ("{shards: 3, replicaOf: {addresses: ['a:1']}}", "not supported for a group with shards"),
     ("{backup: {store: 's3://a/b', claim: a}}", "either a store or a claim"),
-    ("{restore: {claim: a}, replicaOf: {addresses: ['a:1']}}", "exclude each other"),
+    ("{restore: {claim: a}, replicaOf: {addresses: ['a:1']}}", "mutually exclusive"),
     ("{replicaOf: {addresses: [berlin]}}", "addresses"),
 ];
 
@@ -57,13 +55,33 @@ pub fn followed(space: &Space) -> Outcome {
     wait::until("a primary in paris", READY_MS, || primary(space, "paris").ok())?;
     let again = r#"{"spec":{"replicaOf":{"addresses":["berlin:6379"]}}}"#;
     let refused = space.kubectl(&["patch", "redoubt", "paris", "--type=merge", "--patch", again]);
-    is_refused(refused.map(drop), "a group that has data of its own")?;
+    is_refused(refused.map(drop), "cannot be added to an existing group")?;
     let written = Writer::start(&space.name, Way::Service("paris", 6379), paris.clone())?;
     space.ready("redoubt.io/group=paris", 3, READY_MS)?;
     drills::kill(space, &primary(space, "paris")?)?;
     space.ready("redoubt.io/group=paris", 3, READY_MS)?;
     written.goes_on(READY_MS)?;
     written.finish(GAP_MS_MAX * space.patience).map(drop)
+}
+
+/// A `RedisFailover` with `bootstrapNode` copies the data of a Redis server, and takes writes once that field is removed.
+///
+/// # Errors
+/// When data is missing.
+pub fn bootstrapped(space: &Space) -> Outcome {
+    space.apply(include_str!("manifests/stranger.yaml"))?;
+    space.ready("app=redis-enterprise", 1, READY_MS)?;
+    let writer = Writer::start(&space.name, Way::Service("redis-ha-db", 6379), Login::default())?;
+    let spec = format!("spec: {{bootstrapNode: {{host: {}}}}}", space.host("redis-ha-db"));
+    space.object("databases.spotahome.com/v1", "RedisFailover", "copy", &spec)?;
+    space.condition("redisfailover/copy", "Ready", "True")?;
+    let written = writer.written();
+    writer.finish(GAP_MS_MAX)?;
+    space.patch("redisfailover/copy", "{spec: {bootstrapNode: null}}")?;
+    written.is_at(Way::Service("rfrm-copy", 6379), Login::default(), READY_MS)?;
+    Writer::start(&space.name, Way::Sentinel("rfs-copy", "mymaster"), Login::default())?
+        .finish(GAP_MS_MAX)
+        .map(drop)
 }
 
 fn is_refused(answer: Outcome, why: &str) -> Outcome {

@@ -1,12 +1,20 @@
 //! A namespace of the cluster, and what a user does in it with `kubectl`.
 
+use super::cluster;
+use super::login::Login;
 use crate::failure::{Failure, Outcome, ensure};
-use crate::setup;
 use crate::{run, wait};
-use std::env;
+use std::fs;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// How long a group may take to become ready, or to replace its pods. DNS answers are cached for 30 s.
+pub const READY_MS: u64 = 240_000;
+const MANIFESTS: &str =
+    "redoubt,redisfailover,redis,redisreplication,rediscluster,redisenterprisedatabase";
+const POLL_INTERVAL: Duration = Duration::from_millis(600);
 
 /// A namespace that nobody else uses.
 pub struct Space {
@@ -23,6 +31,7 @@ impl Space {
     /// When the API server refuses.
     pub fn new(name: &str, patience: u64) -> Outcome<Space> {
         kubectl(&["create", "namespace", name])?;
+        kubectl(&["label", "namespace", name, "pod-security.kubernetes.io/enforce=restricted"])?;
         let space = Space { name: name.to_owned(), patience };
         space.until(
             "the account of its pods",
@@ -50,7 +59,7 @@ impl Space {
     /// When the API server refuses it.
     pub fn apply(&self, manifest: &str) -> Outcome {
         let mut command =
-            command(&["--namespace", &self.name, "apply", "--validate=strict", "-f", "-"])?;
+            command(&["--namespace", &self.name, "apply", "--validate=strict", "-f", "-"]);
         let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut applied = pipes.spawn()?;
         if let Some(mut input) = applied.stdin.take() {
@@ -87,6 +96,92 @@ impl Space {
         waited.map_err(|failure| Failure::new(format!("{failure}; {object} {path} is {last:?}")))
     }
 
+    /// Applies a `RedoubtCluster` with the fields of a spec, in YAML's flow style.
+    ///
+    /// # Errors
+    /// When the API server refuses it.
+    pub fn group(&self, name: &str, fields: &str) -> Outcome {
+        self.object("redoubt.io/v1", "RedoubtCluster", name, &format!("spec: {{{fields}}}"))
+    }
+
+    /// Applies an object with top-level fields in YAML's flow style.
+    ///
+    /// # Errors
+    /// When the API server refuses it.
+    pub fn object(&self, version: &str, kind: &str, name: &str, fields: &str) -> Outcome {
+        self.apply(&format!(
+            "---\n{{apiVersion: {version}, kind: {kind}, metadata: {{name: {name}}}, {fields}}}"
+        ))
+    }
+
+    /// Applies a merge patch in YAML.
+    ///
+    /// # Errors
+    /// When the API server refuses it.
+    pub fn patch(&self, object: &str, patch: &str) -> Outcome {
+        self.kubectl(&["patch", object, "--type=merge", "--patch", &format!("---\n{patch}")])
+            .map(drop)
+    }
+
+    /// Waits until the status and message of a condition, joined by a space, contain `expected`.
+    ///
+    /// # Errors
+    /// When they do not within [`READY_MS`].
+    pub fn condition(&self, object: &str, kind: &str, expected: &str) -> Outcome {
+        let condition = format!(".status.conditions[?(@.type=='{kind}')]");
+        let path = format!("{{{condition}.status}} {{{condition}.message}}");
+        self.until(&format!("{kind}: {expected}"), READY_MS, object, &path, |found| {
+            found.contains(expected)
+        })
+    }
+
+    /// The DNS name of a service, or of a pod as `POD.SERVICE`.
+    pub fn host(&self, name: &str) -> String {
+        format!("{name}.{}.svc.cluster.local", self.name)
+    }
+
+    /// The login with the generated password of a `RedoubtCluster`.
+    ///
+    /// # Errors
+    /// When there is no such secret.
+    pub fn login(&self, group: &str) -> Outcome<Login> {
+        let password = Some(self.secret(&format!("{group}-password"), "password")?);
+        Ok(Login { password, ..Login::default() })
+    }
+
+    /// Writes a file for this scenario.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn file(&self, name: &str, text: &str) -> Outcome<PathBuf> {
+        let path = logs()?.join(format!("{}-{name}", self.name));
+        fs::write(&path, text)?;
+        Ok(path)
+    }
+
+    /// Saves the objects, events and logs of the namespace, and the operator's log.
+    pub fn save_diagnostics(&self) {
+        let logs = [
+            "logs",
+            "--prefix",
+            "--timestamps",
+            "--ignore-errors",
+            "--all-containers",
+            "--tail=400",
+        ];
+        let parts = [
+            self.kubectl(&["get", "pods", "-o=wide", "--show-labels"]),
+            self.kubectl(&["get", MANIFESTS, "-o=jsonpath={.items[*].status}"]),
+            self.kubectl(&["events"]),
+            self.kubectl(&[&logs[..], &["--selector=!none"]].concat()),
+            kubectl(&[&logs[..], &["--namespace=redoubt-system", "--selector=!none"]].concat()),
+        ];
+        let text = parts.map(|part| part.unwrap_or_else(|failure| failure.to_string())).join("\n");
+        if let Ok(path) = self.file("diagnostics", &text) {
+            println!("  diagnostics: {}", path.display());
+        }
+    }
+
     /// The only pod with these labels.
     ///
     /// # Errors
@@ -116,12 +211,16 @@ impl Space {
         ready.len() == count && ready.iter().all(|word| *word == "True")
     }
 
-    /// Waits for that.
+    /// Waits for that, and until no manifest reports that it is not ready.
     ///
     /// # Errors
     /// When it does not come about, for so long.
     pub fn ready(&self, labels: &str, count: usize, limit_ms: u64) -> Outcome {
-        let is_ready = || self.is_ready(labels, count).then_some(());
+        let path = "{.items[*].status.conditions[?(@.type=='Ready')].status}";
+        let is_ready = || {
+            (self.is_ready(labels, count) && !self.field(MANIFESTS, path).contains("False"))
+                .then_some(())
+        };
         wait::until("ready pods", limit_ms, is_ready).map_err(|failure| {
             let pods = self.kubectl(&["get", "pods", "-o=wide"]).unwrap_or_default();
             Failure::new(format!("{failure}: {count} with {labels}\n{pods}"))
@@ -136,12 +235,12 @@ impl Drop for Space {
     }
 }
 
-/// The folder with what the pods' programs say.
+/// The directory of the cluster's logs.
 ///
 /// # Errors
 /// Outside of a cluster.
 pub fn logs() -> Outcome<PathBuf> {
-    Ok(Path::new(&env::var("KUBECONFIG")?).with_file_name("logs"))
+    Ok(cluster::state()?.join("log"))
 }
 
 /// Runs `kubectl` with these words, and returns what it prints.
@@ -149,11 +248,15 @@ pub fn logs() -> Outcome<PathBuf> {
 /// # Errors
 /// When it refuses.
 pub fn kubectl(words: &[&str]) -> Outcome<String> {
-    run::output(&mut command(words)?)
+    // Scenarios poll, and would take the processors from the cluster.
+    if words.contains(&"get") {
+        wait::pause(POLL_INTERVAL);
+    }
+    run::output(&mut command(words))
 }
 
-fn command(words: &[&str]) -> Outcome<Command> {
-    let mut command = Command::new(setup::kubernetes::find()?.join("kubectl"));
+fn command(words: &[&str]) -> Command {
+    let mut command = Command::new("kubectl");
     command.args(words);
-    Ok(command)
+    command
 }

@@ -1,12 +1,10 @@
 //! Servers of somebody else, to which a service leads that is called as one of a new group.
 
 use super::login::Login;
-use super::space::Space;
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer};
 use crate::failure::{Outcome, ensure};
 
-/// How long a group may take until all of it is there.
-const READY_MS: u64 = 60_000;
 /// Nothing happens to those servers.
 const GAP_MS_MAX: u64 = 1_000;
 /// Whom the service of the database leads to.
@@ -34,4 +32,38 @@ pub fn left_alone(space: &Space) -> Outcome {
     writer.finish(GAP_MS_MAX * space.patience)?;
     space.kubectl(&["delete", "statefulset", "redis-enterprise"])?;
     space.ready("redoubt.io/group=redis-ha-db", 6, READY_MS)
+}
+
+/// An application has objects with the name of its group. They stay unchanged, also when the group is deleted.
+///
+/// # Errors
+/// When an object is changed, or a conflict is not reported.
+pub fn name_conflict(space: &Space) -> Outcome {
+    const OBJECTS: &str =
+        "configmap/shop serviceaccount/shop role/shop rolebinding/shop service/shop-replicas";
+    for words in [
+        "configmap shop --from-literal=currency=EUR",
+        "serviceaccount shop",
+        "role shop --verb=get --resource=configmaps",
+        "rolebinding shop --role=shop --user=app",
+        "service clusterip shop-replicas --tcp=80",
+    ] {
+        space.kubectl(&["create"].into_iter().chain(words.split(' ')).collect::<Vec<_>>())?;
+    }
+    let versions = || {
+        OBJECTS
+            .split(' ')
+            .map(|object| space.field(object, "{.metadata.resourceVersion}"))
+            .collect()
+    };
+    let before: Vec<String> = versions();
+    space.group("shop", "servers: 1")?;
+    space.condition("redoubt/shop", "Ready", "False cannot create the Service shop-replicas")?;
+    ensure(before == versions(), || "an object of the application was changed".to_owned())?;
+    space.kubectl(&["delete", "service/shop-replicas"])?;
+    space.condition("redoubt/shop", "Ready", "True")?;
+    space.kubectl(&["delete", "redoubt/shop", "--cascade=foreground"])?;
+    ensure(before[..4] == versions()[..4], || {
+        "an object of the application was changed or deleted".to_owned()
+    })
 }

@@ -5,14 +5,11 @@
 //! the old one is taken for long.
 
 use super::login::Login;
-use super::space::Space;
+use super::space::{READY_MS, Space};
 use super::writer::{Way, Writer};
 use crate::failure::{Outcome, ensure};
-use crate::{wait, workspace};
-use std::fs;
+use crate::wait;
 
-/// How long it may take until all pods are there, or others have taken their place.
-const READY_MS: u64 = 120_000;
 /// How long clients may wait when all pods are replaced, the primary's among them.
 const REPLACED_GAP_MS_MAX: u64 = 2_000;
 /// By which one sees that a pod is another one.
@@ -113,8 +110,7 @@ pub fn enterprise(space: &Space) -> Outcome {
         service: "redis-ha-db",
     };
     begin(space, &kind)?;
-    let authority = workspace::scratch("kubernetes-authority")?.join("ca.crt");
-    fs::write(&authority, space.secret("redis-ha-db-tls", "ca.crt")?)?;
+    let authority = space.file("ca.crt", &space.secret("redis-ha-db-tls", "ca.crt")?)?;
     let login = |secret: &str| -> Outcome<Login> {
         let password = Some(space.secret(secret, "password")?);
         let authority = Some(authority.clone());

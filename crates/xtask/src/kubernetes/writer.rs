@@ -21,8 +21,10 @@ use wireclient::Client;
 
 /// How long servers may differ about the login that they want, when that changes.
 const TURN_MS_MAX: u64 = 4_000;
+/// What the cluster adds to a gap: the endpoint controller and kube-proxy follow a label within seconds.
+const CLUSTER_DELAY_MS: u64 = 4_000;
 /// Between two writes, and before it tries again.
-const PAUSE: Duration = Duration::from_millis(2);
+const PAUSE: Duration = Duration::from_millis(10);
 /// How long it may take until everything can be read again.
 const READ_MS: u64 = 30_000;
 /// How servers refuse whoever gives no password, a wrong one, or one although they ask for none.
@@ -138,6 +140,7 @@ impl Writer {
             println!("    {count} x {error}");
         }
         ensure(lost == 0, || format!("{lost} of {all} acknowledged writes were lost"))?;
+        let gap_ms_max = gap_ms_max + CLUSTER_DELAY_MS;
         let text = || format!("no write for {gap} ms, {gap_ms_max} ms were allowed");
         ensure(gap <= gap_ms_max, text)?;
         let refused = told.refused_ms;
@@ -202,6 +205,7 @@ impl Knowing {
                 }
                 *told.errors.entry(why).or_default() += 1;
                 connection = None;
+                wait::pause(PAUSE * 10);
             } else {
                 shared.acknowledged.store(number, Ordering::Relaxed);
                 let now = clock::monotonic();

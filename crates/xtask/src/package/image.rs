@@ -20,8 +20,8 @@ use std::process::Command;
 const RECIPE: &str = "deploy/docker/Dockerfile";
 /// The programs, with the package of each.
 const PROGRAMS: [(&str, &str); 2] = [("redoubt", "redoubt"), ("operator", "redoubt-operator")];
-/// A plugin of `kubectl` is found by such a name.
-const PLUGIN: &str = "kubectl-redoubt";
+/// The other names of the operator's program: the `kubectl` plugin, and what `kubectl cp` runs.
+const OPERATOR_LINKS: [&str; 2] = ["kubectl-redoubt", "tar"];
 /// Where the data lie: the one folder that may be written to, by whichever user the container runs as.
 const DATA: &str = "data";
 /// As the image of Redis has them, whose volumes can so be taken over.
@@ -37,20 +37,33 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     let built = arguments.text("--programs")?.map(PathBuf::from);
     let tests = arguments.flag("--test");
     arguments.finish()?;
-    let architecture = build::architecture(&target)?;
-    let time = build::commit_time()?;
-    let folder = workspace::target().join("package");
-    fs::create_dir_all(&folder)?;
     let mut programs = Vec::new();
     for (package, name) in PROGRAMS {
-        let path = match &built {
+        programs.push(match &built {
             Some(folder) => folder.join(name),
             None => build::program(&target, package)?,
-        };
-        let bytes = fs::read(&path).during(|| path.display().to_string())?;
-        programs.push((name, bytes));
+        });
+    }
+    let archive = write(&workspace::target().join("package"), &target, &programs)?;
+    println!("{:>9} KB  {}", fs::metadata(&archive)?.len() / 1024, archive.display());
+    if tests { test(&archive) } else { Ok(()) }
+}
+
+/// Writes the image into `folder`, and returns its archive. `paths` are the server and the operator. If they are linked
+/// dynamically, as development builds are, the image gets their libraries.
+///
+/// # Errors
+/// When a program cannot be read or a tool fails.
+pub fn write(folder: &Path, target: &str, paths: &[PathBuf]) -> Outcome<PathBuf> {
+    let architecture = build::architecture(target)?;
+    let time = build::commit_time()?;
+    fs::create_dir_all(folder)?;
+    let mut programs = Vec::new();
+    for ((_, name), path) in PROGRAMS.into_iter().zip(paths) {
+        programs.push((name, fs::read(path).during(|| path.display().to_string())?));
     }
     let root = root(&folder.join("image"), time, &programs)?;
+    paths.iter().try_for_each(|path| root.libraries_of(path, ""))?;
     let version = env!("CARGO_PKG_VERSION");
     let mut config = recipe(&fs::read_to_string(workspace::root().join(RECIPE))?)?;
     config["Labels"]["org.opencontainers.image.version"] = json!(version);
@@ -62,8 +75,7 @@ pub fn task(mut arguments: Arguments) -> Outcome {
     };
     let archive = folder.join(format!("redoubt-image_{version}_{architecture}.tar"));
     layout::write(&image, &root, &[DATA], time, &archive)?;
-    println!("{:>9} KB  {}", fs::metadata(&archive)?.len() / 1024, archive.display());
-    if tests { test(&archive) } else { Ok(()) }
+    Ok(archive)
 }
 
 /// What is in the image.
@@ -77,7 +89,9 @@ fn root(folder: &Path, time: u64, programs: &[(&str, Vec<u8>)]) -> Outcome<Tree>
     for (name, _) in LINKS {
         tree.link(&format!("usr/bin/{name}"), "redoubt")?;
     }
-    tree.link(&format!("usr/bin/{PLUGIN}"), "redoubt-operator")?;
+    for name in OPERATOR_LINKS {
+        tree.link(&format!("usr/bin/{name}"), "redoubt-operator")?;
+    }
     tree.open_folder(DATA)?;
     Ok(tree)
 }

@@ -42,7 +42,7 @@ pub fn write(image: &Image, root: &Tree, open: &[&str], time: u64, archive: &Pat
     let layer = folder.join("layer");
     root.plain(&layer, open)?;
     let content = digest(&layer)?;
-    run::output(Command::new("gzip").arg("-9n").arg(&layer))?;
+    run::output(Command::new("gzip").arg("-n").arg(&layer))?;
     let layer = blob(&folder, &folder.join("layer.gz"), LAYER)?;
     let json = |value: &Value, kind: &str| {
         let path = folder.join("json");

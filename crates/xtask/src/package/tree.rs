@@ -74,6 +74,26 @@ impl Tree {
         Ok(symlink(target, self.place(path)?)?)
     }
 
+    /// Adds the shared libraries that a program needs, if any. `library_path` is searched first.
+    ///
+    /// # Errors
+    /// When a library cannot be copied.
+    pub fn libraries_of(&self, program: &Path, library_path: &str) -> Outcome {
+        // It fails for a static program.
+        let listing =
+            Command::new("ldd").arg(program).env("LD_LIBRARY_PATH", library_path).output()?;
+        for line in String::from_utf8_lossy(&listing.stdout).lines() {
+            match line.split_whitespace().collect::<Vec<_>>()[..] {
+                [name, "=>", path, _] => self.program(&format!("lib/{name}"), fs::read(path)?)?,
+                [loader, _] if loader.starts_with('/') => {
+                    self.program(&loader[1..], fs::read(loader)?)?
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     fn place(&self, path: &str) -> Outcome<PathBuf> {
         let path = self.root.join(path);
         fs::create_dir_all(path.parent().unwrap_or(&self.root))?;

@@ -161,6 +161,20 @@ impl Client {
     }
 }
 
+/// The command that runs the Python program with redis-py 5, which handles errors differently from later versions.
+///
+/// # Errors
+/// When Python is missing or the package cannot be downloaded.
+pub fn redis_py_5() -> Outcome<Command> {
+    const LOCK_FILE: &str = "requirements-5.txt";
+    let (folder, venv) = (Client::Python.folder(), workspace::target().join("redis-py-5"));
+    let install = || install_python("redis-py 5", &venv, &folder.join(LOCK_FILE));
+    super::workers::install_if_changed(&folder, LOCK_FILE, &venv, install)?;
+    let mut command = Command::new(venv.join("bin/python3"));
+    command.arg(folder.join("drill.py"));
+    Ok(command)
+}
+
 fn environment() -> PathBuf {
     workspace::target().join("venv")
 }

@@ -1,27 +1,55 @@
-//! The programs of a Kubernetes cluster out of conda-forge, in the folder `kubernetes` of the target folder.
+//! The programs of a Kubernetes cluster: Kubernetes itself from conda-forge, and the container runtime from Debian.
 
-use super::conda;
-use crate::failure::{Outcome, ensure};
+use super::{conda, once, stock};
+use crate::failure::{Failure, Outcome};
 use crate::workspace;
 use std::path::PathBuf;
 
-/// What is wanted of conda-forge.
-const PACKAGES: [&str; 4] = ["etcd", "kubernetes-client", "kubernetes-helm", "kubernetes-server"];
-/// What must be there then.
-const PROGRAMS: [&str; 6] =
-    ["etcd", "helm", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
+const CONDA_PACKAGES: [&str; 6] = [
+    "coredns",
+    "etcd",
+    "kubernetes-client=1.34",
+    "kubernetes-helm",
+    "kubernetes-node=1.34",
+    "kubernetes-server=1.34",
+];
+/// The last two provide the images of sidecars.
+const DEBIAN_PACKAGES: [&str; 5] = [
+    "containerd",
+    "containernetworking-plugins",
+    "runc",
+    "busybox-static",
+    "prometheus-redis-exporter",
+];
 
-/// The folder of the programs, which are fetched if they are not there.
+/// The installed programs.
+pub struct Programs {
+    /// The directory of Kubernetes' programs and Helm.
+    pub kubernetes: PathBuf,
+    /// The root of the unpacked Debian packages.
+    pub debian: PathBuf,
+}
+
+/// Finds the programs, and fetches those that are missing.
 ///
 /// # Errors
 /// When they cannot be fetched.
-pub fn find() -> Outcome<PathBuf> {
-    let folder = workspace::target().join("kubernetes");
-    let programs = folder.join("bin");
-    let lacking = || PROGRAMS.iter().find(|name| !programs.join(name).is_file());
-    if lacking().is_some() {
-        conda::install("Kubernetes", &folder, &PACKAGES)?;
+pub fn find() -> Outcome<Programs> {
+    let _lock = super::lock("kubernetes")?;
+    let (prefix, debian) =
+        (workspace::target().join("kubernetes-1.34"), workspace::target().join("containerd"));
+    if !prefix.join("bin/kubelet").is_file() {
+        conda::install("Kubernetes", &prefix, &CONDA_PACKAGES)?;
     }
-    ensure(lacking().is_none(), || format!("conda-forge has no {:?}", lacking()))?;
-    Ok(programs)
+    let programs = [
+        "usr/bin/containerd",
+        "usr/sbin/runc",
+        "usr/lib/cni/bridge",
+        "bin/busybox",
+        "usr/bin/prometheus-redis-exporter",
+    ];
+    if !programs.iter().all(|program| debian.join(program).is_file()) {
+        once("containerd", || stock::unpack(&DEBIAN_PACKAGES, &debian).map_err(Failure::missing))?;
+    }
+    Ok(Programs { kubernetes: prefix.join("bin"), debian })
 }

@@ -66,7 +66,8 @@ impl Stock {
         command
     }
 
-    fn library_path(&self) -> String {
+    /// The value of `LD_LIBRARY_PATH` for its programs.
+    pub fn library_path(&self) -> String {
         let mut folders = Vec::new();
         for base in ["usr/lib", "lib"] {
             let inside = fs::read_dir(self.root.join(base)).into_iter().flatten().flatten();

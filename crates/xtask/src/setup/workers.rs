@@ -22,7 +22,7 @@ pub fn python() -> Outcome<PathBuf> {
     let (venv, requirements) =
         (workspace::target().join("workers-venv"), programs().join("requirements.txt"));
     let install = || install_python("Celery and RQ", &venv, &requirements);
-    install_if_changed("requirements.txt", &venv, install)?;
+    install_if_changed(&programs(), "requirements.txt", &venv, install)?;
     Ok(venv.join("bin/python3"))
 }
 
@@ -32,17 +32,18 @@ pub fn python() -> Outcome<PathBuf> {
 /// When Node.js is missing or the packages cannot be downloaded.
 pub fn bullmq() -> Outcome {
     let install = || install_node("BullMQ", programs());
-    install_if_changed("package-lock.json", &programs().join("node_modules"), install)
+    install_if_changed(&programs(), "package-lock.json", &programs().join("node_modules"), install)
 }
 
 /// Runs `install` unless `destination` holds a copy of the current `lock_file`.
-fn install_if_changed(
+pub(super) fn install_if_changed(
+    directory: &Path,
     lock_file: &'static str,
     destination: &Path,
     install: impl FnOnce() -> Outcome,
 ) -> Outcome {
     let _lock = super::lock(lock_file)?;
-    let (pinned, copy) = (fs::read(programs().join(lock_file))?, destination.join(lock_file));
+    let (pinned, copy) = (fs::read(directory.join(lock_file))?, destination.join(lock_file));
     if fs::read(&copy).is_ok_and(|installed| installed == pinned) {
         return Ok(());
     }

@@ -31,7 +31,15 @@ spec:
         - name: operator
           image: {{ include "image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [redoubt-operator, run]
+          command:
+            - redoubt-operator
+            - run
+            {{- range .Values.imagePullSecrets }}
+            - {{ printf "--image-pull-secret=%s" .name | quote }}
+            {{- end }}
+            {{- with .Values.clusterDomain }}
+            - {{ printf "--cluster-domain=%s" . | quote }}
+            {{- end }}
           env:
             - name: POD_NAME
               valueFrom:

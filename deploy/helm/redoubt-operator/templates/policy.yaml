@@ -10,8 +10,11 @@ spec:
   podSelector:
     matchLabels:
       {{- include "names" . | nindent 6 }}
-  policyTypes: [Ingress]
+  policyTypes: [Ingress, Egress]
   ingress:
     - ports:
         - port: metrics
+  # The API server and the groups' pods can be at any address and port.
+  egress:
+    - {}
 {{- end }}

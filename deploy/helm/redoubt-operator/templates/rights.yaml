@@ -18,7 +18,15 @@ rules:
   - apiGroups: [{{ $api }}]
     resources: ["*"]
     verbs: [get, list, watch, patch]
+  # Required for owner references where the API server enforces permissions for them, as on OpenShift.
+  - apiGroups: [{{ $api }}]
+    resources: ["*/finalizers"]
+    verbs: [update]
   {{- end }}
+  # Whether the platform assigns user IDs.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get]
   # What they consist of.
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, services, configmaps, serviceaccounts]

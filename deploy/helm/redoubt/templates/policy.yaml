@@ -13,7 +13,24 @@ spec:
   podSelector:
     matchLabels:
       {{- toYaml $group | nindent 6 }}
+  {{- if .Values.networkPolicy.egress }}
+  policyTypes: [Ingress, Egress]
+  egress:
+    - to:
+        - podSelector:
+            matchLabels:
+              {{- toYaml $group | nindent 14 }}
+    # DNS and the API server.
+    - ports:
+        {{- range list 53 5353 }}
+        - {port: {{ . }}, protocol: UDP}
+        {{- end }}
+        {{- range list 53 5353 443 6443 8443 }}
+        - {port: {{ . }}, protocol: TCP}
+        {{- end }}
+  {{- else }}
   policyTypes: [Ingress]
+  {{- end }}
   ingress:
     # The group itself, and the operator.
     - from:

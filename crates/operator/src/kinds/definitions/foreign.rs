@@ -45,7 +45,15 @@ pub(super) fn outline(kind: &str) -> Outline {
                 ("Spec Status", "string", ".status.specStatus", false),
                 AGE,
             ],
-            open("What the databases of the namespace run on.", [("nodes", loose("Machines."))]),
+            open(
+                "Volume and scheduling settings for the databases in this namespace.",
+                [(
+                    "nodes",
+                    loose(
+                        "The number of Redis Enterprise nodes. Ignored: each database has its own pods.",
+                    ),
+                )],
+            ),
         ),
         _ => (
             &["redb"],
@@ -61,13 +69,13 @@ pub(super) fn outline(kind: &str) -> Outline {
             database(),
         ),
     };
-    Outline { short, columns, spec, rules: Vec::new(), scale: None }
+    Outline { short, columns, spec, status: None, rules: Vec::new(), scale: None }
 }
 
 fn failover() -> Value {
     let pods = |about: &str| {
-        let settings = any("Settings: a map, or a list of lines.");
-        open(about, [("replicas", loose("How many.")), ("customConfig", settings)])
+        let settings = any("Configuration settings, as a map or a list of lines.");
+        open(about, [("replicas", loose("The number of instances.")), ("customConfig", settings)])
     };
     open(
         "A primary, its replicas and their sentinels.",
@@ -76,11 +84,18 @@ fn failover() -> Value {
 }
 
 fn ops_tree(required: &[&str]) -> Value {
-    let size = loose("How many servers, or how many leaders and how many followers.");
-    let mut config = open("Images, resources and secrets.", [("image", text("The image."))]);
+    let size =
+        loose("The number of servers. For a cluster, the number of leaders and of followers.");
+    let mut config = open(
+        "Images, resources and secrets.",
+        [(
+            "image",
+            text("The image. An image other than Redoubt's is replaced by the operator's."),
+        )],
+    );
     config["required"] = json!(["image"]);
     let mut spec = open(
-        "As for the operator of OpsTree.",
+        "The desired state, with the fields of OpsTree's operator.",
         [("clusterSize", size), ("kubernetesConfig", config)],
     );
     let required: Vec<&str> = required.iter().copied().chain(["kubernetesConfig"]).collect();
@@ -98,11 +113,11 @@ fn database() -> Value {
         "snapshotEvery12Hour",
     ];
     open(
-        "A database behind one endpoint, however many shards it has.",
+        "A database with a single endpoint for all its shards.",
         [
             ("memorySize", text("The memory of all shards and their replicas, such as 10GB.")),
-            ("shardCount", loose("Shards.")),
-            ("persistence", one_of("How data are kept.", &persistence)),
+            ("shardCount", loose("The number of shards.")),
+            ("persistence", one_of("The persistence policy.", &persistence)),
             (
                 "tlsMode",
                 one_of(

@@ -2,7 +2,7 @@
 
 use super::super::fields::Fields;
 use super::super::settings::{self, Settings};
-use super::super::{Beside, Refused, sizes};
+use super::super::{Beside, Refused};
 use crate::group::Group;
 use kube::core::DynamicObject;
 
@@ -35,14 +35,21 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed)
 }
 
-/// The settings that `path` brings in any of its ways.
-pub(super) fn take(fields: &mut Fields, path: &str, beside: &Beside) -> Result<Settings, Refused> {
-    let mut all = additional(fields, &format!("{path}.additionalRedisConfig"), beside)?;
-    all.extend(settings::take(fields, &format!("{path}.dynamicConfig"))?);
-    Ok(all)
+/// Appends the settings at `path` to `all`.
+pub(super) fn take(
+    fields: &mut Fields,
+    path: &str,
+    beside: &Beside,
+    all: &mut Settings,
+) -> Result<(), Refused> {
+    let file = format!("{path}.additionalRedisConfig");
+    let additional = additional(fields, &file, beside)?;
+    all.extend(settings::allowed(fields, &file, additional)?);
+    settings::set_at_run_time(all, settings::take(fields, &format!("{path}.dynamicConfig"))?);
+    Ok(())
 }
 
-/// What is in a field of [`ADDITIONAL`], or in the config map that it names.
+/// The lines in a field of [`ADDITIONAL`], or in the config map that it names.
 pub(super) fn additional(
     fields: &mut Fields,
     path: &str,
@@ -59,19 +66,22 @@ pub(super) fn additional(
     } else {
         text
     };
-    settings::allowed(fields, path, settings::of_text(&given))
+    Ok(settings::of_text(&given))
 }
 
-/// `maxMemoryPercentOfLimit`, unless `maxmemory` is given.
+/// Applies `maxMemoryPercentOfLimit`, unless `maxmemory` is set. Leaders and followers can have different limits.
 pub(super) fn maxmemory(fields: &mut Fields, group: &mut Group) -> Result<(), Refused> {
-    let path = "redisConfig.maxMemoryPercentOfLimit";
-    let Some(percent) = fields.count(path)? else { return Ok(()) };
-    let limit = group.resources.limits.as_ref().and_then(|limits| limits.get("memory"));
-    let limit = limit.and_then(|limit| sizes::of_quantity(&limit.0));
-    let limit = limit.ok_or_else(|| fields.refused(path, "needs a limit of memory"))?;
-    if !group.settings.iter().any(|(name, _)| name == "maxmemory") {
-        let bytes = limit / 100 * u64::from(percent);
-        group.settings.push(("maxmemory".into(), bytes.to_string()));
+    let percent = fields.count("redisConfig.maxMemoryPercentOfLimit")?;
+    let Some(percent) = percent.filter(|_| !settings::has(&group.settings, "maxmemory")) else {
+        return Ok(());
+    };
+    let share =
+        |place| group.memory_limit(place).map(|limit| limit.saturating_mul(percent.into()) / 100);
+    let (leaders, followers) = (share(0), share(1));
+    let setting = |bytes: Option<u64>| ("maxmemory".to_owned(), bytes.unwrap_or(0).to_string());
+    group.settings.push(setting(leaders));
+    if followers != leaders {
+        group.replica_settings.insert(0, setting(followers));
     }
     Ok(())
 }

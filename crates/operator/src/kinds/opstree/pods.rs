@@ -3,42 +3,47 @@
 use super::super::fields::Fields;
 use super::super::{Refused, scheduling};
 use k8s_openapi::api::core::v1::{Container, PodSpec, VolumeMount};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-/// What holds for all pods of a manifest.
-pub(super) fn common(fields: &mut Fields) -> Result<PodSpec, Refused> {
+/// The names of volumes in `OpsTree`'s pods that sidecars mount, and their names here.
+const VOLUMES: [(&str, &str); 3] =
+    [("tls-certs", "tls"), ("acl-secret", "users"), ("acl-pvc", "users")];
+
+/// What holds for all pods of a manifest. `volumes` is the path of its additional volumes.
+pub(super) fn common(fields: &mut Fields, volumes: &str) -> Result<PodSpec, Refused> {
     let mut pod = PodSpec {
         security_context: fields.part("podSecurityContext")?,
         image_pull_secrets: fields.part("kubernetesConfig.imagePullSecrets")?,
         priority_class_name: fields.text("priorityClassName")?,
         service_account_name: fields.text("serviceAccountName")?,
-        volumes: fields.part("storage.volumeMount.volume")?,
+        volumes: fields.part(&format!("{volumes}.volume"))?,
         ..PodSpec::default()
     };
-    for mut sidecar in fields.part::<Vec<Value>>("sidecars")?.unwrap_or_default() {
+    let mounts = fields.part::<Vec<VolumeMount>>(&format!("{volumes}.mountPath"))?;
+    for mut sidecar in fields.part::<Vec<Map<String, Value>>>("sidecars")?.unwrap_or_default() {
         // What Kubernetes calls `volumeMounts` is `mountPath` here.
-        if let Some(mounts) = sidecar.as_object_mut().and_then(|fields| fields.remove("mountPath"))
-        {
-            sidecar["volumeMounts"] = mounts;
+        if let Some(mounts) = sidecar.remove("mountPath") {
+            sidecar.insert("volumeMounts".into(), mounts);
         }
-        pod.containers.push(container(fields, "sidecars", sidecar)?);
+        let mut sidecar: Container = fields.parse("sidecars", sidecar.into())?;
+        for mount in sidecar.volume_mounts.iter_mut().flatten() {
+            if let Some((_, ours)) = VOLUMES.iter().find(|(theirs, _)| *theirs == mount.name) {
+                (*ours).clone_into(&mut mount.name);
+            }
+        }
+        pod.containers.push(sidecar);
     }
-    if let Some(mut first) = fields.take("initContainer") {
-        let is_enabled = first.as_object_mut().and_then(|fields| fields.remove("enabled"));
-        first["name"] = "init".into();
-        if is_enabled != Some(Value::Bool(false)) {
-            pod.init_containers = Some(vec![container(fields, "initContainer", first)?]);
-        }
+    if let Some(mut init) = fields.part::<Map<String, Value>>("initContainer")?
+        && init.remove("enabled") != Some(Value::Bool(false))
+    {
+        init.insert("name".into(), "init".into());
+        let init: Container = fields.parse("initContainer", init.into())?;
+        pod.init_containers = Some(vec![Container { volume_mounts: mounts.clone(), ..init }]);
     }
     let env = fields.part("env")?;
-    let mounts = fields.part::<Vec<VolumeMount>>("storage.volumeMount.mountPath")?;
     let server = scheduling::server(&mut pod);
     (server.env, server.volume_mounts) = (env, mounts);
     Ok(pod)
-}
-
-fn container(fields: &Fields, path: &str, value: Value) -> Result<Container, Refused> {
-    serde_json::from_value(value).map_err(|error| fields.refused(path, error.to_string()))
 }
 
 /// What stands at the top for a group, and under `redisLeader.` and `redisFollower.` for a cluster.

@@ -1,16 +1,26 @@
 //! The sentinels of a `RedisReplication`: its own, or those of a `RedisSentinel` beside it.
 
 use super::super::fields::Fields;
-use super::super::{Beside, Refused, scheduling};
-use super::{config, pods};
-use crate::group::{Group, Shape};
+use super::super::{Beside, Refused, monitored, scheduling, settings};
+use super::{config, environment, pods};
+use crate::group::{Group, SERVER_CONTAINER, SecretKey, Shape};
 use kube::core::DynamicObject;
 
-/// Fields of sentinels, and what `sentinel.conf` calls them.
-const SETTINGS: [(&str, &str); 3] = [
-    ("downAfterMilliseconds", "down-after-milliseconds"),
-    ("failoverTimeout", "failover-timeout"),
-    ("parallelSyncs", "parallel-syncs"),
+/// Fields of sentinels, their names in `sentinel.conf`, and their defaults in `OpsTree`'s CRDs.
+const SETTINGS: [(&str, &str, &str); 3] = [
+    ("downAfterMilliseconds", "down-after-milliseconds", "5000"),
+    ("failoverTimeout", "failover-timeout", "10000"),
+    ("parallelSyncs", "parallel-syncs", "1"),
+];
+/// The options of `sentinel.conf` that take no group name.
+const GLOBAL: [&str; 7] = [
+    "announce-hostnames",
+    "announce-ip",
+    "announce-port",
+    "deny-scripts-reconfig",
+    "resolve-hostnames",
+    "sentinel-pass",
+    "sentinel-user",
 ];
 
 pub(super) fn read(fields: &mut Fields, group: &mut Group, beside: &Beside) -> Result<(), Refused> {
@@ -19,26 +29,25 @@ pub(super) fn read(fields: &mut Fields, group: &mut Group, beside: &Beside) -> R
     if fields.has("sentinel") {
         wanted = fields.count("sentinel.size")?.unwrap_or(3);
         group.sentinel_service = format!("{}-s-hl", group.owner.name);
-        settings(fields, "sentinel", group, beside)?;
+        read_settings(fields, "sentinel", wanted, group, beside)?;
         image(fields, "sentinel")?;
+        let password = super::password(fields, "sentinel.redisSecret")?;
+        require_password(fields, "sentinel.redisSecret", password.as_ref(), group)?;
+        // The sidecars and init containers of the servers do not run with a sentinel.
         let mut pod = group.pod.clone();
+        pod.containers.retain(|container| container.name == SERVER_CONTAINER);
+        pod.init_containers = None;
         pod.security_context =
             fields.part("sentinel.podSecurityContext")?.or(pod.security_context.take());
         pods::placed(fields, "sentinel.", &mut pod)?;
         group.other_pod = Some(pod);
     }
-    if let Some(object) = beside.objects.iter().find(|object| watches(object, &group.owner.name)) {
+    let mut objects = beside.objects.iter();
+    if let Some(object) = objects.find(|object| monitored(object) == Some(&group.owner.name)) {
         wanted = beside_it(object, group, beside)?;
     }
     group.shape = Shape::replicated(servers, wanted);
     Ok(())
-}
-
-/// Whether `object` is a `RedisSentinel` for the replication of that name.
-pub(in super::super) fn watches(object: &DynamicObject, replication: &str) -> bool {
-    let named = object.data.pointer("/spec/redisSentinelConfig/redisReplicationName");
-    let is_sentinel = object.types.as_ref().is_some_and(|types| types.kind == "RedisSentinel");
-    is_sentinel && named.and_then(|named| named.as_str()) == Some(replication)
 }
 
 /// Takes what a `RedisSentinel` wants; how many there should be.
@@ -48,42 +57,84 @@ fn beside_it(object: &DynamicObject, group: &mut Group, beside: &Beside) -> Resu
     let size = fields.count("clusterSize")?.unwrap_or(3);
     group.sentinel_service = format!("{name}-sentinel");
     fields.take("redisSentinelConfig.redisReplicationName");
-    // Sentinels and servers of a group have one password.
+    // Sentinels authenticate to the servers as the internal user.
     fields.take("redisSentinelConfig.redisReplicationPassword");
-    fields.take("kubernetesConfig.redisSecret");
+    let path = "kubernetesConfig.redisSecret";
+    let password = environment::password(&fields)?.or(super::password(&mut fields, path)?);
+    require_password(&fields, path, password.as_ref(), group)?;
+    if super::tls(&mut fields)?.is_some_and(|tls| group.tls.as_ref() != Some(&tls)) {
+        let reason = "sentinels use the certificates of the servers; give the RedisReplication the same TLS field";
+        return Err(fields.refused("TLS", reason));
+    }
     let named = fields.text("redisSentinelConfig.masterGroupName")?;
     group.sentinel_name = named.unwrap_or_else(|| "myMaster".into());
     fields.agrees("redisSentinelConfig.redisPort", group.port);
-    settings(&mut fields, "redisSentinelConfig", group, beside)?;
+    read_settings(&mut fields, "redisSentinelConfig", size, group, beside)?;
     image(&mut fields, "kubernetesConfig")?;
     let resources = fields.part("kubernetesConfig.resources")?;
-    let mut pod = pods::common(&mut fields)?;
+    let mut pod = pods::common(&mut fields, "volumeMount")?;
     pods::placed(&mut fields, "", &mut pod)?;
     scheduling::server(&mut pod).resources = resources;
     group.other_pod = Some(pod);
-    group.unserved.extend(fields.left());
+    fields.finish(group)?;
     Ok(size)
 }
 
-fn settings(
+/// Makes the sentinels require their password for every command. It has to be the password of the servers.
+fn require_password(
+    fields: &Fields,
+    path: &str,
+    password: Option<&SecretKey>,
+    group: &mut Group,
+) -> Result<(), Refused> {
+    if password.is_none() {
+        return Ok(());
+    }
+    if password != group.password.as_ref() {
+        let reason = "sentinels use the password of the servers; name the same secret and key as the RedisReplication";
+        return Err(fields.refused(path, reason));
+    }
+    group.settings.push(("sentinel-open-discovery".into(), "no".into()));
+    Ok(())
+}
+
+fn read_settings(
     fields: &mut Fields,
     path: &str,
+    size: u16,
     group: &mut Group,
     beside: &Beside,
 ) -> Result<(), Refused> {
-    let additional =
-        config::additional(fields, &format!("{path}.additionalSentinelConfig"), beside)?;
-    group.sentinel_settings.extend(additional);
-    for (field, setting) in SETTINGS {
-        if let Some(value) = fields.text(&format!("{path}.{field}"))? {
-            group.sentinel_settings.push((setting.into(), value));
+    for (field, setting, default) in SETTINGS {
+        let value = fields.text(&format!("{path}.{field}"))?;
+        group.sentinel_settings.push((setting.into(), value.unwrap_or_else(|| default.into())));
+    }
+    let file = format!("{path}.additionalSentinelConfig");
+    let lines = config::additional(fields, &file, beside)?.into_iter().map(without_group).collect();
+    let lines = settings::allowed(fields, &file, lines)?;
+    for (name, value) in settings::for_sentinels(fields, &file, lines)? {
+        if GLOBAL.contains(&name.as_str()) || name == "monitor" {
+            fields.unserved(&format!("{file}.{name}"));
+        } else {
+            group.sentinel_settings.push((name, value));
         }
     }
     // A majority decides, and names are announced, since addresses change with pods.
-    fields.take(&format!("{path}.quorum"));
+    fields.agrees(&format!("{path}.quorum"), size / 2 + 1);
     fields.agrees(&format!("{path}.resolveHostnames"), "yes");
     fields.agrees(&format!("{path}.announceHostnames"), "yes");
     Ok(())
+}
+
+/// Converts `sentinel OPTION GROUP VALUE` to `OPTION VALUE`.
+fn without_group((name, value): (String, String)) -> (String, String) {
+    let mut words = value.split_whitespace();
+    let Some(option) = words.next().filter(|_| name.eq_ignore_ascii_case("sentinel")) else {
+        return (name, value);
+    };
+    let option = option.to_ascii_lowercase();
+    let rest: Vec<&str> = words.skip(usize::from(!GLOBAL.contains(&option.as_str()))).collect();
+    (option, rest.join(" "))
 }
 
 /// Sentinels run in the image of the servers.

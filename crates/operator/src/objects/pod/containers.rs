@@ -1,15 +1,14 @@
 //! The containers of a pod: the server's own, the exporter, and the user's.
 
-use crate::facts::{AGENT_PORT, SENTINEL_PORT, TLS_FOLDER};
-use crate::group::{Group, Member, SecretKey};
+use crate::facts::{AGENT_PORT, INTERNAL_USER, MEMORY_LIMIT_VARIABLE, SENTINEL_PORT, TLS_FOLDER};
+use crate::group::{Group, Member, SERVER_CONTAINER as SERVER, SecretKey};
 use k8s_openapi::api::core::v1::{
     Capabilities, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction,
-    ObjectFieldSelector, PodSpec, Probe, SecretKeySelector, SecurityContext,
+    ObjectFieldSelector, PodSpec, Probe, ResourceRequirements, SecretKeySelector, SecurityContext,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// The server's own container; the user's wishes for it bear the same name.
-pub(super) const SERVER: &str = "redis";
 /// What a server's container runs, and an exporter whose image nobody has named.
 const AGENT: [&str; 2] = ["redoubt-operator", "instance"];
 const EXPORTER: [&str; 2] = ["redoubt", "exporter"];
@@ -24,6 +23,9 @@ pub(super) fn fill(group: &Group, member: &Member, spec: &mut PodSpec) {
         spec.containers.extend(group.exporter.clone().map(|wish| exporter(group, wish)));
     }
     for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
+        if container.name.ends_with("-exporter") {
+            add_env(container, exporter_tls(group));
+        }
         add_env(container, beside(group));
     }
     spec.containers.insert(0, server(group, member, wish));
@@ -36,15 +38,30 @@ fn server(group: &Group, member: &Member, wish: Container) -> Container {
         image_pull_policy: group.image_pull_policy.clone(),
         command: Some(AGENT.map(str::to_owned).to_vec()),
         startup_probe: Some(probe("/startup", 1, 300)),
-        liveness_probe: Some(probe("/live", 10, 6)),
+        // A server that hangs does not react to SIGTERM.
+        liveness_probe: Some(Probe {
+            termination_grace_period_seconds: Some(5),
+            ..probe("/live", 10, 3)
+        }),
+        termination_message_policy: Some("FallbackToLogsOnError".into()),
         readiness_probe: Some(probe("/ready", 2, 2)),
         ..wish
     };
     server.ports.get_or_insert_default().extend(ports(group, member));
     server.security_context.get_or_insert_with(confined);
-    if !member.is_witness {
+    if member.is_witness {
+        server.resources = server.resources.or_else(|| small_resources(group));
+    } else {
         server.resources.get_or_insert_with(|| group.resources.clone());
+        let limit = group.memory_limit(member.place);
+        add_env(
+            &mut server,
+            Vec::from_iter(limit.map(|bytes| text(MEMORY_LIMIT_VARIABLE, bytes.to_string()))),
+        );
     }
+    // For `kubectl exec POD -- redis-cli`.
+    let password = group.password.as_ref().map(|at| secret_variable("REDISCLI_AUTH", at, true));
+    add_env(&mut server, Vec::from_iter(password));
     let fields = [
         ("POD_NAME", "metadata.name"),
         ("POD_NAMESPACE", "metadata.namespace"),
@@ -56,7 +73,22 @@ fn server(group: &Group, member: &Member, wish: Container) -> Container {
 }
 
 pub(in crate::objects) fn image(group: &Group) -> String {
-    group.image.clone().unwrap_or_else(|| group.usual_image.clone())
+    group.image.clone().unwrap_or_else(|| group.environment.image.clone())
+}
+
+/// The resources of a container without data. It gets those that the servers specify, because a quota requires them of every
+/// container.
+pub(in crate::objects) fn small_resources(group: &Group) -> Option<ResourceRequirements> {
+    let ResourceRequirements { requests, limits, .. } = &group.resources;
+    let amount = |(name, amount): (&str, &str)| (name.to_owned(), Quantity(amount.to_owned()));
+    let is_limited =
+        |(name, _): &(&str, &str)| limits.as_ref().is_some_and(|all| all.contains_key(*name));
+    let ceilings = [("cpu", "200m"), ("memory", "128Mi")].into_iter().filter(is_limited);
+    (requests.is_some() || limits.is_some()).then(|| ResourceRequirements {
+        requests: Some([("cpu", "10m"), ("memory", "32Mi")].map(amount).into()),
+        limits: Some(ceilings.map(amount).collect()),
+        claims: None,
+    })
 }
 
 fn ports(group: &Group, member: &Member) -> Vec<ContainerPort> {
@@ -109,21 +141,32 @@ fn exporter(group: &Group, wish: Container) -> Container {
     if exporter.image.is_none() {
         exporter.image = Some(image(group));
         exporter.command = Some(EXPORTER.map(str::to_owned).to_vec());
+        // The user's ACL file may disable `default`.
+        if group.users.is_some() {
+            let password = secret_variable("REDIS_PASSWORD", &group.internal_secret(), false);
+            let is_chosen = exporter.env.iter().flatten().any(|one| one.name == password.name);
+            if !is_chosen {
+                add_env(&mut exporter, vec![text("REDIS_USER", INTERNAL_USER.into()), password]);
+            }
+        }
     }
     exporter.security_context.get_or_insert_with(confined);
-    let mut env = vec![of_pod("REDIS_ALIAS", "metadata.name")];
-    if group.tls.is_some() {
-        let file = |name: &str, file: &str| text(name, format!("{TLS_FOLDER}/{file}"));
-        env.extend([
-            file("REDIS_EXPORTER_TLS_CA_CERT_FILE", "ca.crt"),
-            file("REDIS_EXPORTER_TLS_CLIENT_CERT_FILE", "tls.crt"),
-            file("REDIS_EXPORTER_TLS_CLIENT_KEY_FILE", "tls.key"),
-            // It connects to the loopback address, which a certificate from elsewhere does not name.
-            text("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true".into()),
-        ]);
-    }
-    add_env(&mut exporter, env);
+    exporter.resources = exporter.resources.or_else(|| small_resources(group));
+    add_env(&mut exporter, vec![of_pod("REDIS_ALIAS", "metadata.name")]);
     exporter
+}
+
+/// The TLS configuration of an exporter.
+fn exporter_tls(group: &Group) -> Vec<EnvVar> {
+    let file = |name: &str, file: &str| text(name, format!("{TLS_FOLDER}/{file}"));
+    let variables = [
+        file("REDIS_EXPORTER_TLS_CA_CERT_FILE", "ca.crt"),
+        file("REDIS_EXPORTER_TLS_CLIENT_CERT_FILE", "tls.crt"),
+        file("REDIS_EXPORTER_TLS_CLIENT_KEY_FILE", "tls.key"),
+        // It connects to the loopback address, which a certificate from elsewhere does not name.
+        text("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true".into()),
+    ];
+    variables.into_iter().filter(|_| group.tls.is_some()).collect()
 }
 
 /// What containers beside the server are told of it.
@@ -134,19 +177,23 @@ fn beside(group: &Group) -> Vec<EnvVar> {
         text("REDIS_PORT", group.port.to_string()),
         text("REDIS_USER", "default".into()),
     ];
-    env.extend(group.password.as_ref().map(|at| told_password(at, false)));
+    env.extend(group.password.as_ref().map(|at| secret_variable("REDIS_PASSWORD", at, false)));
     env
 }
 
-/// How containers beside the server are told its password.
-pub(super) fn told_password(at: &SecretKey, may_be_missing: bool) -> EnvVar {
+/// An environment variable with the value of a secret's key.
+pub(in crate::objects) fn secret_variable(
+    name: &str,
+    at: &SecretKey,
+    may_be_missing: bool,
+) -> EnvVar {
     let key = SecretKeySelector {
         name: at.secret.clone(),
         key: at.key.clone(),
         optional: may_be_missing.then_some(true),
     };
     let value_from = EnvVarSource { secret_key_ref: Some(key), ..EnvVarSource::default() };
-    EnvVar { name: "REDIS_PASSWORD".into(), value_from: Some(value_from), value: None }
+    EnvVar { name: name.into(), value_from: Some(value_from), value: None }
 }
 
 /// Adds what the container does not have yet: the user's word counts.

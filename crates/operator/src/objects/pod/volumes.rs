@@ -1,11 +1,12 @@
 //! What a pod mounts, where its agent looks for it: the data, the config map of the group, and its secrets.
 
 use super::super::config;
-use super::containers::{SERVER, add_env, told_password};
+use super::containers::{add_env, secret_variable};
 use crate::facts::{
-    DATA_FOLDER, FORMER_PASSWORD, GROUP_FOLDER, PASSWORD_FOLDER, TLS_FOLDER, USERS_FOLDER,
+    DATA_FOLDER, FORMER_PASSWORD, GROUP_FOLDER, INTERNAL_FOLDER, PASSWORD_FOLDER, TLS_FOLDER,
+    USERS_FOLDER,
 };
-use crate::group::{Group, Member, SecretKey, Tls};
+use crate::group::{Group, Member, Naming, SERVER_CONTAINER as SERVER, SecretKey, Tls, Users};
 use k8s_openapi::api::core::v1::{
     ConfigMapVolumeSource, EmptyDirVolumeSource, KeyToPath, PersistentVolumeClaimVolumeSource, Pod,
     PodSpec, ProjectedVolumeSource, SecretProjection, SecretVolumeSource, Volume, VolumeMount,
@@ -14,17 +15,28 @@ use k8s_openapi::api::core::v1::{
 
 /// The volume with the password.
 const PASSWORD: &str = "password";
+/// The volume with the password of the internal user.
+const INTERNAL: &str = "redoubt-internal";
 
 /// Completes the volumes of `spec`, and mounts them.
 pub(super) fn fill(group: &Group, member: &Member, spec: &mut PodSpec) {
     let data = group.data_volume(member);
-    let mut ours =
-        vec![(data_volume(&data, member), DATA_FOLDER), (facts(group, member), GROUP_FOLDER)];
+    let mut ours = vec![
+        (claim_volume(&data, member.claim.as_ref()), DATA_FOLDER),
+        (facts(group, member), GROUP_FOLDER),
+    ];
     if let Some(password) = &group.password {
         ours.push((one_key(PASSWORD, password, "password"), PASSWORD_FOLDER));
     }
-    if let Some(users) = &group.users {
-        ours.push((one_key("users", users, "users.acl"), USERS_FOLDER));
+    ours.push((internal_volume(group), INTERNAL_FOLDER));
+    match &group.users {
+        Some(Users::Secret(users)) => {
+            ours.push((one_key("users", users, "users.acl"), USERS_FOLDER))
+        }
+        Some(Users::Claim { claim, .. }) if !member.is_witness => {
+            ours.push((claim_volume("users", Some(claim)), USERS_FOLDER));
+        }
+        _ => {}
     }
     if let Some(tls) = &group.tls {
         ours.push((tls_volume(tls), TLS_FOLDER));
@@ -34,10 +46,16 @@ pub(super) fn fill(group: &Group, member: &Member, spec: &mut PodSpec) {
         for container in &mut spec.containers {
             // The exporter shows the server's certificate.
             let is_told = container.name == SERVER
-                || (folder == TLS_FOLDER && container.name == "redis-exporter");
+                || (folder == TLS_FOLDER && container.name.ends_with("-exporter"));
             if is_told {
-                let mount = mount(&volume.name, folder);
+                let mount = mount(&volume, folder);
                 container.volume_mounts.get_or_insert_default().push(mount);
+            }
+        }
+        // The init container of `OpsTree`'s operator restores backups into the data volume.
+        if folder == DATA_FOLDER && group.naming == Naming::OpsTree {
+            for container in spec.init_containers.iter_mut().flatten() {
+                container.volume_mounts.get_or_insert_default().push(mount(&volume, folder));
             }
         }
         // The user may have said how the volume for data is that goes with the pod.
@@ -68,14 +86,15 @@ pub fn tell_former_password(pod: &mut Pod, former: &SecretKey) {
         return;
     }
     let projected = Some(projected(sources));
-    volumes.push(Volume { name: PASSWORD.into(), projected, ..Volume::default() });
+    let volume = Volume { name: PASSWORD.into(), projected, ..Volume::default() };
+    volumes.push(volume.clone());
     for container in &mut spec.containers {
         if container.name == SERVER {
-            let mount = mount(PASSWORD, PASSWORD_FOLDER);
+            let mount = mount(&volume, PASSWORD_FOLDER);
             container.volume_mounts.get_or_insert_default().push(mount);
         } else {
             // Its server asks for it until all are new.
-            add_env(container, vec![told_password(former, true)]);
+            add_env(container, vec![secret_variable("REDIS_PASSWORD", former, true)]);
         }
     }
 }
@@ -84,13 +103,25 @@ fn projected(sources: Vec<VolumeProjection>) -> ProjectedVolumeSource {
     ProjectedVolumeSource { sources: Some(sources), default_mode: None }
 }
 
-fn mount(volume: &str, folder: &str) -> VolumeMount {
+fn mount(volume: &Volume, folder: &str) -> VolumeMount {
+    let is_writable = folder == DATA_FOLDER || volume.persistent_volume_claim.is_some();
     VolumeMount {
-        name: volume.into(),
+        name: volume.name.clone(),
         mount_path: folder.into(),
-        read_only: (folder != DATA_FOLDER).then_some(true),
+        read_only: (!is_writable).then_some(true),
         ..VolumeMount::default()
     }
+}
+
+/// The password of the internal user.
+pub(in crate::objects) fn internal_volume(group: &Group) -> Volume {
+    one_key(INTERNAL, &group.internal_secret(), "password")
+}
+
+/// Whether a pod was created by a release that has the internal user.
+pub fn has_internal_user(pod: &Pod) -> bool {
+    let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    volumes.any(|volume| volume.name == INTERNAL)
 }
 
 /// The certificates.
@@ -100,10 +131,10 @@ pub(in crate::objects) fn tls_volume(tls: &Tls) -> Volume {
     secret("tls", &tls.secret, items)
 }
 
-fn data_volume(name: &str, member: &Member) -> Volume {
-    let claim = member
-        .claim
-        .clone()
+/// The volume of a claim, or an empty directory.
+fn claim_volume(name: &str, claim: Option<&String>) -> Volume {
+    let claim = claim
+        .cloned()
         .map(|claim_name| PersistentVolumeClaimVolumeSource { claim_name, read_only: None });
     Volume {
         name: name.into(),

@@ -3,8 +3,9 @@
 
 use super::world::{Disk, World};
 use crate::group::Shape;
-use crate::plan::{Order, Patience, Step, conditions, first_primary};
+use crate::plan::{Order, Patience, Stage, Step, conditions, first_primary, next};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 const THREE: Shape = Shape::Replicated { servers: 3, witnesses: 0 };
 const CLUSTER: Shape = Shape::Sharded { shards: 3, replicas: 1, forwards: false };
@@ -378,4 +379,66 @@ fn slots_that_were_moved_by_hand_stay() {
     world.steps.clear();
     world.settle();
     assert_eq!(world.steps, []);
+}
+
+#[test]
+fn old_replicas_that_do_not_serve_are_replaced_one_at_a_time() {
+    let mut world = World::whole(THREE);
+    world.version = 2;
+    let (wanted, mut seen) = (world.wanted(), world.seen());
+    for name in ["db-1", "db-2"] {
+        let pod = seen.pods.get_mut(name).unwrap();
+        (pod.stage, pod.since) = (Stage::Starting, Duration::ZERO);
+    }
+    let step = next(&wanted, &seen, &Patience::default());
+    assert!(matches!(&step, Step::Remove { pod, .. } if pod == "db-2"), "{step}");
+    seen.pods.get_mut("db-2").unwrap().template = "2".to_owned();
+    assert!(matches!(next(&wanted, &seen, &Patience::default()), Step::Wait(_)));
+}
+
+#[test]
+fn a_volume_that_cannot_grow_does_not_block_a_rollout() {
+    let mut world = World::whole(THREE);
+    (world.version, world.bytes) = (2, world.bytes * 2);
+    let (wanted, mut seen) = (world.wanted(), world.seen());
+    seen.claims.values_mut().for_each(|claim| claim.growth_error = Some("forbidden".to_owned()));
+    let step = next(&wanted, &seen, &Patience::default());
+    assert!(matches!(step, Step::Evict { .. }), "{step}");
+    let all = conditions(&wanted, &seen, &step);
+    assert!(all.iter().any(|one| one.kind == "VolumeExpansionFailed" && one.holds));
+}
+
+#[test]
+fn a_new_operator_does_not_restart_a_server_without_replicas() {
+    let world = World::whole(Shape::Replicated { servers: 1, witnesses: 0 });
+    let (wanted, mut seen) = (world.wanted(), world.seen());
+    seen.pods.get_mut("db-0").unwrap().template = "earlier".to_owned();
+    assert_eq!(next(&wanted, &seen, &Patience::default()), Step::Rest);
+    let all = conditions(&wanted, &seen, &Step::Rest);
+    assert!(all.iter().any(|one| one.kind == "RestartPending" && one.holds));
+    seen.pods.get_mut("db-0").unwrap().is_old = true;
+    assert!(matches!(next(&wanted, &seen, &Patience::default()), Step::Evict { .. }));
+}
+
+#[test]
+fn a_group_whose_service_has_no_endpoint_is_not_ready() {
+    for shape in [THREE, CLUSTER] {
+        let world = World::whole(shape);
+        let mut seen = world.seen();
+        seen.pods.values_mut().for_each(|pod| pod.lacks_primary_label = true);
+        let ready = conditions(&world.wanted(), &seen, &Step::Rest).remove(0);
+        assert!(!ready.holds && ready.message.contains("no endpoint"), "{ready:?}");
+    }
+}
+
+#[test]
+fn a_rollout_waits_until_the_name_of_a_new_pod_resolves() {
+    let mut world = World::whole(THREE);
+    world.version = 2;
+    let (wanted, mut seen) = (world.wanted(), world.seen());
+    let new = seen.pods.get_mut("db-2").unwrap();
+    new.template = "2".to_owned();
+    new.report.as_mut().unwrap().has_stale_name = true;
+    let step = next(&wanted, &seen, &Patience::default());
+    assert!(matches!(&step, Step::Wait(reason) if reason.contains("DNS name of db-2")), "{step}");
 }

@@ -208,6 +208,7 @@ impl World {
             template: pod.template.clone(),
             settings: pod.settings.clone(),
             is_old: false,
+            lacks_primary_label: false,
             is_witness: pod.is_witness,
             stage,
             since: Duration::from_secs(60 * pod.turns),

@@ -6,7 +6,7 @@ spec:
   sentinel:
     replicas: 3
     customConfig:
-      down-after-milliseconds: "1000"
+      down-after-milliseconds: "5000"
       failover-timeout: "10000"
   redis:
     replicas: 3

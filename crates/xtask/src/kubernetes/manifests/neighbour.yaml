@@ -6,11 +6,9 @@ spec:
   sentinel:
     replicas: 3
     customConfig:
-      down-after-milliseconds: "1000"
+      down-after-milliseconds: "5000"
   redis:
     replicas: 3
-    podAnnotations:
-      testbed/address: used
     storage:
       persistentVolumeClaim:
         metadata:

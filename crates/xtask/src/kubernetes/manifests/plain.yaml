@@ -34,9 +34,13 @@ spec:
         app: redis
     spec:
       terminationGracePeriodSeconds: 10
+      securityContext: {runAsNonRoot: true, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: redis
-        image: redis:7.2-alpine
+        image: redoubt:0.1.0
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities: {drop: [ALL]}
         command: ["redis-server", "/etc/redis/redis.conf"]
         ports:
         - name: redis

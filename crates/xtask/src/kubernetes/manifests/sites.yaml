@@ -12,8 +12,6 @@ metadata:
 spec:
   password:
     secret: berlin
-  sentinelSettings:
-    down-after-milliseconds: 1000
 ---
 apiVersion: redoubt.io/v1
 kind: RedoubtCluster
@@ -22,8 +20,6 @@ metadata:
 spec:
   storage:
     size: 1Gi
-  sentinelSettings:
-    down-after-milliseconds: 1000
   replicaOf:
     addresses: ["berlin-sentinel.other-site.svc.cluster.local:26379"]
     password:

@@ -25,9 +25,14 @@ spec:
         redis.io/bdb-1: "1"
     spec:
       terminationGracePeriodSeconds: 5
+      securityContext: {runAsNonRoot: true, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: redis
-        image: redis:7.2-alpine
+        image: redis:7.0
+        command: [redis-server, --protected-mode, "no", --save, ""]
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities: {drop: [ALL]}
         ports:
         - name: redis
           containerPort: 6379

@@ -21,7 +21,7 @@ pub(crate) fn of_quantity(text: &str) -> Option<u64> {
 }
 
 /// Bytes of an amount such as `10GB`, whose units are powers of 1024.
-pub(super) fn of_memory(text: &str) -> Option<u64> {
+pub(crate) fn of_memory(text: &str) -> Option<u64> {
     let at = text.find(|letter: char| letter.is_ascii_alphabetic());
     let (number, unit) = text.split_at(at.unwrap_or(text.len()));
     let factor = match unit.to_ascii_lowercase().trim_end_matches('b').trim_end_matches('i') {

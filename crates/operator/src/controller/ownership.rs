@@ -1,0 +1,109 @@
+//! Applies a group's shared objects, but never over an object that belongs to something else.
+
+use super::hands::MANAGER;
+use super::{Failure, Operator};
+use crate::group::{Group, Naming};
+use crate::kinds::{self, Beside};
+use kube::ResourceExt;
+use kube::api::DynamicObject;
+use serde_json::Value;
+
+/// The label that names the manager of an object.
+pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+
+impl Operator {
+    /// Applies the objects that have changed, and all of them periodically. Returns the first failure that the user has to
+    /// resolve; the other objects are applied regardless.
+    pub(super) async fn apply(
+        &self,
+        objects: Vec<DynamicObject>,
+        group: &Group,
+        beside: &Beside,
+    ) -> Result<Option<Failure>, Failure> {
+        let mut first = None;
+        for object in objects {
+            let text =
+                serde_json::to_value(&object).as_ref().map(Value::to_string).unwrap_or_default();
+            if !self.applied.is_due(&object, &text).await {
+                continue;
+            }
+            match self.apply_if_owned(&object, group, beside).await {
+                Ok(()) => self.applied.note(&object, text).await,
+                // The role must not be bound to a service account that is not the group's.
+                Err(failure @ Failure::NameConflict(_)) if is_identity(&object) => {
+                    return Ok(Some(failure));
+                }
+                Err(failure) if failure.reason().is_some() => first = first.or(Some(failure)),
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(first)
+    }
+
+    async fn apply_if_owned(
+        &self,
+        object: &DynamicObject,
+        group: &Group,
+        beside: &Beside,
+    ) -> Result<(), Failure> {
+        let name = object.name_any();
+        let existing = self.hands.api_of(object)?.get_opt(&name).await?;
+        if existing.is_some_and(|existing| !is_owned(&existing, group, beside)) {
+            let kind = object.types.as_ref().map_or("", |types| &types.kind);
+            return Err(Failure::NameConflict(format!(
+                "cannot create the {kind} {name}: one exists and does not belong to this group. Rename the group, delete \
+                 that object, or hand it over with the label {MANAGED_BY}={MANAGER}"
+            )));
+        }
+        self.hands.apply(object).await
+    }
+}
+
+fn is_identity(object: &DynamicObject) -> bool {
+    object.types.as_ref().is_some_and(|types| ["ServiceAccount", "Role"].contains(&&*types.kind))
+}
+
+/// Whether an existing object was created for the group's manifest, by this operator or an earlier one, or was handed over.
+fn is_owned(existing: &DynamicObject, group: &Group, beside: &Beside) -> bool {
+    let owners = existing.owner_references();
+    let is_manifest = owners.iter().any(|owner| {
+        owner.kind == group.owner.kind && owner.name == group.owner.name
+            || kinds::of_group(group, beside).any(|other| other.uid().as_ref() == Some(&owner.uid))
+    });
+    let is_handed_over =
+        owners.is_empty() && existing.labels().get(MANAGED_BY).is_some_and(|name| name == MANAGER);
+    // Redis Enterprise creates the Service of a database on behalf of its cluster.
+    let selector = existing.data.pointer("/spec/selector").and_then(Value::as_object);
+    let is_database = group.naming == Naming::Enterprise
+        && selector
+            .is_some_and(|labels| labels.keys().any(|name| name.starts_with("redis.io/bdb")));
+    is_manifest || is_handed_over || is_database
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::own;
+    use serde_json::json;
+
+    #[test]
+    fn only_objects_of_the_manifest_are_replaced() {
+        let owner = |kind: &str, name: &str| json!([{ "apiVersion": "v1", "kind": kind, "name": name, "uid": "1" }]);
+        for (owners, manager, expected) in [
+            (json!([]), "Helm", false),
+            (json!([]), MANAGER, true),
+            (owner("RedoubtCluster", "shop"), MANAGER, true),
+            (owner("RedoubtCluster", "shop-master"), MANAGER, false),
+            (owner("Redis", "shop"), MANAGER, false),
+            (owner("Application", "shop"), "argo", false),
+        ] {
+            let metadata = json!({ "ownerReferences": owners, "labels": { MANAGED_BY: manager } });
+            let existing = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
+            assert_eq!(
+                is_owned(&existing, &own("{}").unwrap(), &Beside::default()),
+                expected,
+                "{metadata}"
+            );
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! The API of `RedoubtCluster`. The schema of the CRD is derived from these types, and their doc comments are what
+//! `kubectl explain` shows.
+//!
+//! Types that Kubernetes defines appear in the schema as free-form objects, because their schemas would exceed the size that
+//! `kubectl apply` can store. The API server validates them when the operator creates a pod.
+
+#![allow(clippy::doc_markdown, reason = "kubectl shows the descriptions as plain text")]
+
+use k8s_openapi::api::core::v1::{
+    Affinity, EnvVar, LocalObjectReference, PodTemplateSpec, ResourceRequirements, SecurityContext,
+    Toleration, TopologySpreadConstraint,
+};
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+/// The desired state of the group. An empty spec gives a primary and two replicas with a generated password and no volumes.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Spec {
+    /// The number of servers in each shard: one primary and its replicas.
+    #[schemars(range(min = 1, max = 1000), extend("default" = 3))]
+    pub servers: Option<u16>,
+    /// The number of shards. 1, the default, is a replicated group with Sentinel. 3 or more is a Redis Cluster.
+    #[schemars(range(min = 1, max = 1000))]
+    pub shards: Option<u16>,
+    /// A persistent volume for each server. It also enables the append-only file. Without it, data is lost with the last pod.
+    pub storage: Option<Storage>,
+    /// Settings of redis.conf by name, such as "maxmemory-policy: allkeys-lru". A list repeats a setting. maxmemory defaults to
+    /// three quarters of the memory limit.
+    #[schemars(with = "Option<BTreeMap<String, Any>>")]
+    pub settings: Option<Value>,
+    /// Sentinel's settings for this group by name, such as "down-after-milliseconds: 1000".
+    #[schemars(with = "Option<BTreeMap<String, Any>>")]
+    pub sentinel_settings: Option<Value>,
+    /// The CPU and memory requests and limits of each server.
+    #[schemars(with = "Option<Object>")]
+    pub resources: Option<ResourceRequirements>,
+    /// The password of the default user. The operator generates one unless a secret is named.
+    pub password: Option<Password>,
+    /// ACL users. If they include the default user, that definition replaces the password.
+    pub users: Option<Users>,
+    /// Encrypts all connections. The operator generates a CA and a certificate unless a secret is named.
+    pub tls: Option<Tls>,
+    /// The Service that has the name of the group and routes to the primary.
+    pub service: Option<Service>,
+    /// Makes the group a read-only replica of another group. Remove the field to promote the group.
+    pub replica_of: Option<ReplicaOf>,
+    /// Continuous backup, with point-in-time recovery.
+    pub backup: Option<Backup>,
+    /// The backup that a new group starts from.
+    pub restore: Option<Restore>,
+    /// A NetworkPolicy that allows the connections that the group needs, and no others.
+    pub network_policy: Option<NetworkPolicy>,
+    /// A Prometheus exporter in the pod of each server.
+    pub exporter: Option<Exporter>,
+    /// The image of the pods. The default is the operator's image, so upgrading the operator upgrades the group.
+    pub image: Option<String>,
+    /// The pull policy of the image: Always, IfNotPresent or Never.
+    pub image_pull_policy: Option<String>,
+    /// Secrets in this namespace for pulling images.
+    #[schemars(with = "Option<Vec<Object>>")]
+    pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
+    /// The affinity of the pods. By default, the servers of a shard prefer different nodes and zones.
+    #[schemars(with = "Option<Object>")]
+    pub affinity: Option<Affinity>,
+    /// The tolerations of the pods.
+    #[schemars(with = "Option<Vec<Object>>")]
+    pub tolerations: Option<Vec<Toleration>>,
+    /// The labels that a node needs to run the pods.
+    pub node_selector: Option<BTreeMap<String, String>>,
+    /// The topology spread constraints of the pods.
+    #[schemars(with = "Option<Vec<Object>>")]
+    pub topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
+    /// The priority class of the pods.
+    pub priority_class_name: Option<String>,
+    /// The service account of the pods. The operator creates one by default, and binds the agents' role to it in either case.
+    pub service_account_name: Option<String>,
+    /// Labels, annotations and spec fields to add to the pods. A container named redis configures the server's container.
+    #[schemars(with = "Option<Object>")]
+    pub pod_template: Option<PodTemplateSpec>,
+    /// Deletes all pods and keeps the volumes.
+    pub stopped: Option<bool>,
+}
+
+/// The volume of each server.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Storage {
+    /// The size of each volume, such as 10Gi. It can be increased if the storage class allows expansion.
+    pub size: String,
+    /// The storage class. The default is the cluster's default class.
+    pub storage_class_name: Option<String>,
+    /// What happens to the volumes when this object is deleted. The default is Retain.
+    pub reclaim: Option<Reclaim>,
+}
+
+/// A retention policy for volumes.
+#[derive(Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
+#[allow(
+    missing_docs,
+    reason = "a description of each variant would make the schema non-structural"
+)]
+pub enum Reclaim {
+    Retain,
+    Delete,
+}
+
+/// The password of the default user.
+#[derive(Debug, Default, Deserialize, Serialize, JsonSchema)]
+pub struct Password {
+    /// Set to false to let clients connect without a password. The default is true.
+    pub enabled: Option<bool>,
+    /// The secret that contains the password. The default is a generated secret, NAME-password.
+    pub secret: Option<String>,
+    /// The key of the password in the secret. The default is "password".
+    pub key: Option<String>,
+}
+
+/// An ACL file in a secret.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct Users {
+    /// The secret that contains the ACL file. Changes apply without a restart.
+    pub secret: String,
+    /// The key of the file in the secret. The default is "users.acl".
+    pub key: Option<String>,
+}
+
+/// The TLS configuration.
+#[derive(Debug, Default, Deserialize, Serialize, JsonSchema)]
+pub struct Tls {
+    /// Enables TLS. The default is true if a secret is named, and false otherwise.
+    pub enabled: Option<bool>,
+    /// A secret with tls.crt, tls.key and ca.crt. The default is a generated secret, NAME-tls.
+    pub secret: Option<String>,
+}
+
+/// The Service of the primary.
+#[derive(Debug, Default, Deserialize, Serialize, JsonSchema)]
+pub struct Service {
+    /// The type of the Service. The default is ClusterIP.
+    #[serde(rename = "type")]
+    #[schemars(extend("enum" = ["ClusterIP", "NodePort", "LoadBalancer"]))]
+    pub kind: Option<String>,
+    /// The annotations of the Service.
+    pub annotations: Option<BTreeMap<String, String>>,
+}
+
+/// The group to replicate from.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplicaOf {
+    /// Servers or sentinels of the other group, as HOST:PORT. The first one that answers is asked for the primary.
+    #[schemars(length(min = 1, max = 100), inner(pattern("^[^/ ]+:[0-9]+$")))]
+    pub addresses: Vec<String>,
+    /// The name of the other group in its sentinels. Required if they monitor several groups.
+    pub master_name: Option<String>,
+    /// The password of the other group. The default key is "password".
+    pub password: Option<SecretKey>,
+}
+
+/// A key of a secret.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct SecretKey {
+    /// The name of a secret in this namespace.
+    pub secret: String,
+    /// The key in the secret.
+    pub key: Option<String>,
+}
+
+/// The location of backups, and the pod that accesses it.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Store {
+    /// An object store location that no other group uses: s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX.
+    #[schemars(pattern("^(s3|az|gs)://.+"))]
+    pub store: Option<String>,
+    /// A PersistentVolumeClaim to use instead of an object store.
+    pub claim: Option<String>,
+    /// The directory on the claim. The default is the name of the group.
+    pub folder: Option<String>,
+    /// A secret whose keys become environment variables for the object store, such as AWS_ACCESS_KEY_ID.
+    pub access: Option<String>,
+    /// The CA certificates for the object store. Required for HTTPS, because the image has none. The default key is "ca.crt".
+    pub authority: Option<SecretKey>,
+    /// The passphrase or age identity that encrypts the backups. The default key is "passphrase".
+    pub passphrase: Option<SecretKey>,
+    /// The service account of the pod that accesses the store, for workload identity.
+    pub service_account_name: Option<String>,
+    /// Additional labels of that pod, such as "azure.workload.identity/use".
+    pub pod_labels: Option<BTreeMap<String, String>>,
+    /// The CPU and memory requests and limits of the container that accesses the store.
+    #[schemars(with = "Option<Object>")]
+    pub resources: Option<ResourceRequirements>,
+}
+
+/// Continuous backup.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct Backup {
+    /// The location of the backups.
+    #[serde(flatten)]
+    pub store: Store,
+    /// The interval between full snapshots, such as 30m, 12h or 7d. The default is 24h.
+    #[schemars(pattern("^[0-9]+[smhd]$"))]
+    pub every: Option<String>,
+    /// The retention period: how far back a restore can go. The default is 30d.
+    #[schemars(pattern("^[0-9]+[smhd]$"))]
+    pub keep: Option<String>,
+}
+
+/// A restore into a new group.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+pub struct Restore {
+    /// The location of the backups.
+    #[serde(flatten)]
+    pub store: Store,
+    /// The point in time to restore, such as 2026-12-24T02:03:04Z. The default is the latest.
+    pub to: Option<String>,
+}
+
+/// The network policy of a group.
+#[derive(Debug, Default, Deserialize, Serialize, JsonSchema)]
+pub struct NetworkPolicy {
+    /// Creates the policy. The default is false.
+    pub enabled: Option<bool>,
+    /// The clients that may connect to servers and sentinels, as peers of a NetworkPolicy. The default is everyone.
+    #[schemars(with = "Option<Vec<Object>>")]
+    pub from: Option<Vec<NetworkPolicyPeer>>,
+    /// Also covers outgoing connections, which a default-deny namespace requires. The default is true, unless podTemplate
+    /// adds containers.
+    pub egress: Option<bool>,
+}
+
+/// The exporter's container.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Exporter {
+    /// Adds the exporter. The default is false.
+    pub enabled: Option<bool>,
+    /// The image of an exporter such as redis_exporter. The default is Redoubt's own exporter.
+    pub image: Option<String>,
+    /// The pull policy of the image: Always, IfNotPresent or Never.
+    pub image_pull_policy: Option<String>,
+    /// The port of the metrics. The default is 9121.
+    #[schemars(range(min = 1))]
+    pub port: Option<u16>,
+    /// The command-line arguments of the exporter.
+    pub args: Option<Vec<String>>,
+    /// The environment variables of the exporter.
+    #[schemars(with = "Option<Vec<Object>>")]
+    pub env: Option<Vec<EnvVar>>,
+    /// The CPU and memory requests and limits of the exporter.
+    #[schemars(with = "Option<Object>")]
+    pub resources: Option<ResourceRequirements>,
+    /// The security context of the exporter.
+    #[schemars(with = "Option<Object>")]
+    pub security_context: Option<SecurityContext>,
+}
+
+/// The observed state of the group.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Status {
+    /// The conditions of the group. Ready is true when all pods serve and the Service routes to the primary.
+    #[schemars(with = "Vec<Object>")]
+    pub conditions: Vec<Value>,
+    /// The number of ready servers and the desired number, such as 2/3.
+    pub ready: String,
+    /// The pod of the primary. For a Redis Cluster, the pods of all primaries, separated by commas.
+    pub primary: String,
+    /// The number of replicas that are in sync with their primary.
+    pub in_sync: usize,
+    /// The longest time, in seconds, since a replica heard from its primary.
+    pub lag: u64,
+    /// When the primary last changed.
+    pub last_failover: Option<String>,
+    /// The name of the newest complete backup.
+    pub last_backup: Option<String>,
+    /// The version of the servers.
+    pub version: String,
+    /// The number of server pods in each shard, for kubectl scale.
+    pub servers: usize,
+    /// The label selector of the pods, for kubectl scale.
+    pub selector: String,
+}
+
+/// The schema of an object with any fields.
+struct Object;
+
+impl JsonSchema for Object {
+    fn schema_name() -> Cow<'static, str> {
+        "Object".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
+    }
+}
+
+/// The schema of any value.
+struct Any;
+
+impl JsonSchema for Any {
+    fn schema_name() -> Cow<'static, str> {
+        "Any".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "x-kubernetes-preserve-unknown-fields": true })
+    }
+}
